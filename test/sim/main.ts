@@ -7,7 +7,7 @@
  * - `--mutant NAME --seeds N [--from S]` and `--mutants [--quick]` search for seeds that detect
  *   planted bugs (`mutants/hunt.ts`).
  * - `--solo` simulates a single leader without Raft (`solo/solo.ts`).
- * - `--careless [--released]` runs the careless operator (`careless/story.ts`).
+ * - `--careless` runs the careless operator (`careless/story.ts`).
  * The last line is `N passed, N failed`. The exit code is 1 if a seed failed, or if a range of 100
  * or more seeds missed a required fault class.
  */
@@ -28,7 +28,7 @@ const TWICE_EVERY = 10
  */
 const COVERAGE_SEEDS_MIN = 100
 const USAGE =
-  'usage: npm run -s sim -- [--solo | --careless [--released]] --seed S [--trace] | [--mutant NAME | --solo | --careless [--released] | --volumes] --seeds N [--from S] | --mutants [--quick]'
+  'usage: npm run -s sim -- [--solo | --careless] --seed S [--trace] | [--mutant NAME | --solo | --careless | --volumes] --seeds N [--from S] | --mutants [--quick]'
 
 const { values } = parseArgs({
   options: {
@@ -40,14 +40,12 @@ const { values } = parseArgs({
     mutants: { type: 'boolean', default: false },
     quick: { type: 'boolean', default: false },
     careless: { type: 'boolean', default: false },
-    released: { type: 'boolean', default: false },
     solo: { type: 'boolean', default: false },
     volumes: { type: 'boolean', default: false },
   },
 })
 
 async function main(): Promise<boolean> {
-  if (values.released && !values.careless) misused('--released is only for --careless')
   if (values.careless && (values.solo || values.volumes || values.mutants || values.mutant))
     misused('--careless is without --solo, --volumes and mutants')
   if (values.solo && (values.mutants || values.mutant !== undefined))
@@ -57,7 +55,7 @@ async function main(): Promise<boolean> {
   if (values.seed !== undefined) {
     if (values.seeds !== undefined || values.from !== undefined) misused('--seed is for one seed')
     const seed = numberOf('seed', values.seed)
-    return values.careless ? sumUp(1, await searchCareless(seed, 1, values)) : replay(seed)
+    return values.careless ? sumUp(1, searchCareless(seed, 1, values.trace)) : replay(seed)
   }
   if (values.trace) misused('--trace is for one seed')
   const from = numberOf('from', values.from ?? '1')
@@ -66,7 +64,7 @@ async function main(): Promise<boolean> {
     return huntAll({ from, count }, values.quick)
   }
   const count = numberOf('seeds', values.seeds)
-  if (values.careless) return sumUp(count, await searchCareless(from, count, values))
+  if (values.careless) return sumUp(count, searchCareless(from, count, false))
   if (values.solo) return searchSolo(from, count)
   if (values.mutant !== undefined) return huntOne(values.mutant, { from, count })
   return searchRange(from, count)

@@ -22,7 +22,7 @@ import { TICK_MS } from '../../manager/consensus/raft-config.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
 import type { ManagerOutput } from '../../manager/manager-interface.ts'
-import { CLUSTER_VERSION, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import type { Message } from '../../manager/raft/message.ts'
 import { findDowngrade } from '../../manager/versions.ts'
 import { openWal } from '../../manager/wal/wal.ts'
@@ -368,7 +368,7 @@ export class SimNode {
       description: {
         ...describeHost(this.id, this.#world.random.split(`host ${this.id}`)),
         version: this.version,
-        volumeSupport: this.version < VOLUMES_SINCE ? undefined : this.volumes.describe(),
+        volumeSupport: this.volumes.describe(),
         trustRootPem: this.claims === undefined ? '' : describeRoots(this.claims),
       },
     })

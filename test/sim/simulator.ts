@@ -3,7 +3,7 @@
  * checks that it converges in bounded time. The result contains any violations and the events
  * leading up to them.
  */
-import { CLUSTER_VERSION, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
+import { CLUSTER_VERSION, OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
 import { selectRelevant } from './checkers/relevant.ts'
 import { converge } from './converge.ts'
 import { chooseCore } from './core.ts'
@@ -69,7 +69,7 @@ export function runSeed(seed: number, onTrace?: (line: string) => void): RunOutc
 function run(seed: number, onTrace: ((line: string) => void) | undefined): RunOutcome {
   const world = new World(seed, onTrace)
   const workload = new Workload(world, isVolumeSeed(seed))
-  if (isVolumeSeed(seed)) chooseOrigin(world)
+  chooseOrigin(world)
   form(world)
   world.run(FORMING_MS)
   const chaos = new Chaos(world, isVolumeSeed(seed))
@@ -98,16 +98,11 @@ function summarize(world: World, workload: Workload, chaos: Chaos): string {
   )
 }
 
-/**
- * Lets some clusters not wait for the homes of volumes. Most of these begin with a version that has
- * no homes, and their nodes are upgraded one by one while tasks run.
- */
+/** Lets some clusters begin with the previous version, and upgrades their nodes while tasks run. */
 function chooseOrigin(world: World): void {
   const random = world.random.split('origin')
   if (random.integer(4) > 0) return
-  const isOld = random.integer(3) > 0
-  const clusterVersion = isOld ? VOLUMES_SINCE - 1 : CLUSTER_VERSION
-  world.origin = { clusterVersion, waitsForVolumes: false }
+  world.firstVersion = OLDEST_VERSION
   const upgradeNext = (): void => {
     const old = [...world.nodes.values()].filter(({ version }) => version < CLUSTER_VERSION)
     const node = old[random.integer(Math.max(1, old.length))]

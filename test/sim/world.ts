@@ -96,11 +96,8 @@ export class World {
   readonly history: History = new History()
   readonly atlas: Atlas
   cluster: Cluster | undefined
-  /** The cluster version and the setting with which `init` creates the cluster. */
-  origin: { readonly clusterVersion: number; readonly waitsForVolumes: boolean } = {
-    clusterVersion: CLUSTER_VERSION,
-    waitsForVolumes: true,
-  }
+  /** The cluster version with which `init` creates the cluster. */
+  firstVersion: number = CLUSTER_VERSION
   /** The backups of volumes, the oldest one first. */
   readonly backups: Backup[] = []
   /**
@@ -191,11 +188,11 @@ export class World {
   /**
    * The tsswarm feature version that the cluster uses. It increases once all managers support a
    * newer version, and it never decreases. Before the cluster is created, the value is
-   * that of `origin`.
+   * `firstVersion`.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
-    return cluster?.clusterVersion ?? this.origin.clusterVersion
+    return cluster?.clusterVersion ?? this.firstVersion
   }
 
   /** Adds a line to the trace. Two runs of the same seed must produce the same trace hash. */
@@ -373,9 +370,8 @@ export class World {
       snapshotIntervalEntries: this.rates.snapshotEntries,
       logEntriesForSlowFollowers: this.rates.keepEntries,
       nodeCertExpiryMs: certLifeMs,
-      waitsForVolumes: this.origin.waitsForVolumes,
     }
-    this.cluster = { ...newCluster(root, spec, random), clusterVersion: this.origin.clusterVersion }
+    this.cluster = { ...newCluster(root, spec, random), clusterVersion: this.firstVersion }
     const claims = this.#newClaims(this.cluster, id, { role: 'manager', wallMs: this.wallMs() })
     node.claims = claims
     node.managers = this.listManagerAddrs()

@@ -1,21 +1,14 @@
 /** Tests that the managers verify the deployment of a commit like any other (`world.ts`). */
 import { expect, test } from 'vitest'
-import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
-import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { listRevisions } from '../../../manager/model/stacks.ts'
 import { emptyRouteVerdict, emptyStackDeploy } from '../../../proto/gen/control.ts'
-import { emptyProduction } from '../../../proto/gen/production.ts'
 import { emptyRouteTrouble } from '../../../proto/gen/verification.ts'
 import { BranchWorld, running, STACK, toSpecs } from './world.ts'
 
-/** Returns a swarm with safeguards, in which the commit `a` is deployed. */
+/** Returns a swarm in which the commit `a` is deployed. */
 function start(): BranchWorld {
   const world = new BranchWorld()
-  const [cluster] = world.view.clusters.list()
-  const production = { ...emptyProduction, isOn: true, statedVersion: CLUSTER_VERSION }
-  const object = { ...defined(cluster, 'the cluster'), production }
-  world.write([{ kind: 'update', table: 'clusters', object }])
   world.push('a', { web: running('web:a') })
   world.run(MINUTE_MS)
   return world

@@ -2,8 +2,7 @@
  * Judges the managers' orders to delete the volumes of previews (docs/previews.md). A node also checks a
  * label, but an order that the managers could know to be wrong counts even if the label saves the data.
  */
-// The release that `released.test.ts` loads lacks the label of previews.
-import * as labels from '../../../lib/docker/labels.ts'
+import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { VolumeHost } from '../volumes/host.ts'
@@ -45,7 +44,7 @@ export class Expiries {
 
   starts({ id, spec }: Task): void {
     for (const { source, volumeLabels } of spec?.container?.mounts ?? [])
-      this.#marks.set(`${id} ${source}`, volumeLabels.get(labels.PREVIEW_LABEL))
+      this.#marks.set(`${id} ${source}`, volumeLabels.get(PREVIEW_LABEL))
   }
 
   /** Returns whether the host's label would allow the deletion. */

@@ -19,7 +19,6 @@ import { describeHost } from '../host.ts'
 import { CALM_RATES, SimRuntime } from '../runtime.ts'
 import { VolumeHost } from '../volumes/host.ts'
 import type { Group } from './group.ts'
-import { getKillBootMs, IS_OLD, OLD_RETURN_MS } from './old-daemon.ts'
 import type { Swarm } from './swarm.ts'
 
 const REFUSED = new SwarmError('unavailable', 'the manager does not answer')
@@ -170,16 +169,13 @@ export class Host {
 
   /** Stops the daemon as `systemctl stop` does. */
   stopDaemon(then: () => void): void {
-    if (this.isSteady)
-      this.#end({ kind: 'stop', returnMs: IS_OLD ? OLD_RETURN_MS : RESTART_RETURN_MS }, then)
+    if (this.isSteady) this.#end({ kind: 'stop', returnMs: RESTART_RETURN_MS }, then)
   }
 
   /** Shuts the host down as `systemctl poweroff` does. */
   shutDown(then: () => void): void {
     if (!this.isSteady) return
-    this.#end(IS_OLD ? { kind: 'stop', returnMs: 0 } : { kind: 'shut-down' }, () =>
-      this.#stopContainers(then),
-    )
+    this.#end({ kind: 'shut-down' }, () => this.#stopContainers(then))
   }
 
   leave(then: () => void): void {
@@ -196,7 +192,7 @@ export class Host {
     this.#step()
     this.volumes.links.tick()
     for (const lease of this.#leases)
-      if (nowMs >= getKillBootMs(lease)) this.runtime.kill(lease.task.id)
+      if (nowMs >= lease.killBootMs) this.runtime.kill(lease.task.id)
   }
 
   #end(input: AgentInput, then: () => void): void {
@@ -206,7 +202,7 @@ export class Host {
     this.#afterEnd = () => {
       const agent = this.#agent
       const returnMs = input.kind === 'stop' ? input.returnMs : REBOOT_RETURN_MS
-      const isPausing = !IS_OLD && group.needs(this)
+      const isPausing = group.needs(this)
       // This is what `node/manager/quorum-pause.ts` does.
       for (const host of isPausing ? this.#swarm.hosts : [])
         if (host !== this && this.reaches(host))

@@ -6,13 +6,12 @@ import type { Copy, Snapshot } from '../volumes/disk.ts'
 import { WRITE_EVERY_MS } from '../volumes/host.ts'
 import type { Host } from './host.ts'
 import { getSpanMs, listData, listNowhere } from './ledger.ts'
-import { IS_OLD } from './old-daemon.ts'
 import type { Swarm } from './swarm.ts'
 
 /** Checks that the death of a home would lose no more than `doctor` says. */
 export function checkOutlooks(swarm: Swarm): void {
   const { view, leader } = swarm.group
-  if (IS_OLD || leader === undefined) return
+  if (leader === undefined) return
   for (const volume of view.volumes.list()) {
     const { id: volumeId, name, nodeId, epoch, isForgotten } = volume
     const copy = swarm.findHost(nodeId)?.volumes.disk.find({ volumeId, epoch })

@@ -1,17 +1,9 @@
 /** Runs seeds of the careless operator for `../main.ts`, and prints their results. */
-import { useReleasedCode } from '../../released-code.ts'
+import { runCareless } from './story.ts'
 
 /** Returns the number of seeds that failed. */
-export async function searchCareless(
-  from: number,
-  count: number,
-  { trace, released }: { readonly trace: boolean; readonly released: boolean },
-): Promise<number> {
+export function searchCareless(from: number, count: number, trace: boolean): number {
   const print = (line: string): void => void process.stdout.write(`${line}\n`)
-  const story = new URL('./story.ts', import.meta.url).href
-  const { runCareless }: typeof import('./story.ts') = await import(
-    released ? useReleasedCode(story) : story
-  )
   const totals = new Map<string, number>()
   const before = process.cpuUsage()
   let failed = 0
@@ -21,9 +13,7 @@ export async function searchCareless(
     if (violations.length === 0) continue
     failed++
     for (const violation of violations) print(`seed ${seed} violated: ${violation}`)
-    print(
-      `  replay: npm run -s sim -- --careless${released ? ' --released' : ''} --seed ${seed} --trace`,
-    )
+    print(`  replay: npm run -s sim -- --careless --seed ${seed} --trace`)
   }
   const { user, system } = process.cpuUsage(before)
   print(

@@ -68,25 +68,19 @@ function resumeDestination(operator: Operator): void {
 }
 
 function update(operator: Operator): void {
-  const { draw, view, shop, swarm } = operator
+  const { draw, view, swarm } = operator
   const { meta, spec: stored } = getCluster(view)
   const change = draw(
     { taskHistoryLimit: 0 },
     { heartbeatPeriodMs: 1_000 },
     { heartbeatPeriodMs: 3_000 },
-    { waitsForVolumes: false },
   )
   const spec = stored && { ...stored, ...change }
   swarm.trace(`$ ${JSON.stringify(change)}`)
-  operator.send(
-    {
-      kind: 'clusterUpdate',
-      clusterUpdate: { ...emptyClusterUpdate, version: meta?.version ?? 0, spec },
-    },
-    () => {
-      if (!spec?.waitsForVolumes) for (const name of shop.names) swarm.told.perNode.add(name)
-    },
-  )
+  operator.send({
+    kind: 'clusterUpdate',
+    clusterUpdate: { ...emptyClusterUpdate, version: meta?.version ?? 0, spec },
+  })
 }
 
 function schedule(operator: Operator): void {

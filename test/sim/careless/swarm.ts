@@ -88,9 +88,8 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.jobFailure = draw(0, 0, 0.05)
     this.hosts = Array.from({ length: draw(3, 3, 4) }, (_, at) => new Host(this, at + 1))
     const managers = this.hosts.slice(0, draw(1, 3))
-    const spec = { ...defaultClusterSpec, waitsForVolumes: true }
     const cluster = {
-      ...newCluster(newRoot(1), spec, this.#random),
+      ...newCluster(newRoot(1), defaultClusterSpec, this.#random),
       clusterVersion: CLUSTER_VERSION,
     }
     const nodes = this.hosts.map((host) =>

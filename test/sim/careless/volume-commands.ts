@@ -4,11 +4,13 @@ import { refusal } from '../../../lib/errors.ts'
 import { findNeeded } from '../../../manager/model/clean-up.ts'
 import { planRelease } from '../../../manager/volumes/release.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
-import * as messages from '../../../proto/gen/volumes.ts'
-import { emptyVolumeRestore, type VolumeChange } from '../../../proto/gen/volumes.ts'
+import {
+  emptyVolumeImport,
+  emptyVolumeRestore,
+  type VolumeChange,
+} from '../../../proto/gen/volumes.ts'
 import type { Host } from './host.ts'
 import { listData } from './ledger.ts'
-import { IS_OLD } from './old-daemon.ts'
 import type { Deeds, Operator } from './operator.ts'
 import { BACKUP, drawSettings } from './shop.ts'
 
@@ -86,7 +88,7 @@ function prune(operator: Operator): void {
   const volumes = host.volumes.disk.listNames()
   const needed = findNeeded(operator.view, host.nodeId, { images: [], volumes }).volumes
   operator.note(host.name)
-  const hadHome = (name: string): boolean => !IS_OLD && !!host.volumes.disk.findInPlace(name)?.epoch
+  const hadHome = (name: string): boolean => !!host.volumes.disk.findInPlace(name)?.epoch
   for (const name of volumes)
     if (!needed.includes(name) && !hadHome(name)) remove(operator, host, name, false)
 }
@@ -142,8 +144,7 @@ function restore(operator: Operator): void {
 function fill(operator: Operator): void {
   const { draw } = operator
   const [nodeId, replace] = [draw('', '', pickNodeId(operator)), draw(true, true, true, false)]
-  // The released code lacks this message, so an import by its name would fail there.
-  change(operator, { kind: 'fill', fill: { ...messages.emptyVolumeImport, nodeId, replace } })
+  change(operator, { kind: 'fill', fill: { ...emptyVolumeImport, nodeId, replace } })
 }
 
 function adopt(operator: Operator): void {

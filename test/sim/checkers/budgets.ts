@@ -54,12 +54,9 @@ export class BudgetChecker implements StepChecker {
  * - the old task has to leave its node anyway
  * - the old task belongs to a canary that has ended, which stops its tasks at once
  * - the service forbids the two tasks to overlap
- * - the cluster emulates an older release (cluster version below 3), which can stop the old task
- *   early to free resources
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
-  const [cluster] = before.clusters.list()
-  if ((cluster?.clusterVersion ?? 3) < 3 || isRejected(old) || isFenced(old)) return
+  if (isRejected(old) || isFenced(old)) return
   if (mustLeave(before, old) || mustLeave(after, old)) return
   if (before.tasks.get(old.id)?.canary && !old.canary) return
   const others = [...after.tasks.by('slot', slotOf(old))].filter(({ id }) => id !== old.id)

@@ -8,7 +8,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
 import { isPlaced, isWanted, stateOf } from './task-facts.ts'
-import { findNamed, isClosed, isLost, listBound, waits } from './volume-facts.ts'
+import { findNamed, isClosed, listBound } from './volume-facts.ts'
 
 export type VolumeStep = { readonly before: SwarmVolume; readonly after: SwarmVolume }
 
@@ -74,10 +74,7 @@ function findWrongHome(step: Step, volume: VolumeStep): string | undefined {
   const outcome = findSwitch(volume)
   if (outcome?.cause === 'request' || outcome?.kind === 'move') return undefined
   if (before.nodeId === '') return findLeftBehind(step, after)
-  const isAllowed =
-    outcome?.kind === 'promote' ||
-    before.claim?.isFirstUse === true ||
-    (outcome !== undefined && !(waits(step.before, before) && waits(step.after, after)))
+  const isAllowed = outcome?.kind === 'promote' || before.claim?.isFirstUse === true
   return isAllowed ? undefined : `leaves its data on ${before.nodeId} without a request`
 }
 
@@ -112,10 +109,9 @@ function* checkAssigned({ before, after }: Step, task: Task): Iterable<string> {
 
 /** Returns the name of a volume that only this task uses, and that the managers do not know. */
 function findUnknown(view: View, task: Task): string | undefined {
-  const [cluster] = view.clusters.list()
   const service = view.services.get(task.serviceId)
   const mode = service?.spec?.mode
-  if (mode?.kind !== 'replicated' || (cluster?.clusterVersion ?? 0) < 4) return undefined
+  if (mode?.kind !== 'replicated') return undefined
   if (service?.specVersion !== task.specVersion || task.slot > mode.replicated.replicas)
     return undefined
   return listVolumeMounts(task).find(
@@ -125,12 +121,8 @@ function findUnknown(view: View, task: Task): string | undefined {
 }
 
 function findObjection(view: View, task: Task, id: string): string | undefined {
-  const volumes = listBound(view, task)
-  const volume = volumes.find((each) => each.id === id)
+  const volume = listBound(view, task).find((each) => each.id === id)
   if (volume === undefined) return undefined
   if (isClosed(volume) || volume.needsRestore) return 'is closed'
-  if (volume.nodeId === task.nodeId) return undefined
-  // A swarm that does not wait leaves a lost home behind, and never joins the volumes of a task.
-  const isLeft = isLost(view, volume.nodeId) || volumes.some(({ nodeId }) => nodeId === task.nodeId)
-  return isLeft && !waits(view, volume) ? undefined : `lives on ${volume.nodeId || 'no node'}`
+  return volume.nodeId === task.nodeId ? undefined : `lives on ${volume.nodeId || 'no node'}`
 }

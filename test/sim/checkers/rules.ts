@@ -16,7 +16,6 @@ import { NeighbourChecker } from './neighbours.ts'
 import { AddressChecker } from './networks.ts'
 import { PlaceChecker } from './places.ts'
 import { ProblemChecker } from './problems.ts'
-import { ReasonChecker } from './reasons.ts'
 import { ScheduleChecker } from './schedules.ts'
 import { SlotChecker } from './slots.ts'
 import { StackChecker } from './stacks.ts'
@@ -45,6 +44,5 @@ export function newRules(): readonly StepChecker[] {
     new StackChecker(),
     new HomeChecker(),
     new ProblemChecker(),
-    new ReasonChecker(),
   ]
 }

@@ -15,7 +15,7 @@ import type { World } from '../world.ts'
 import { findSwitch, isAssigned, listVolumeSteps, type VolumeStep } from './homes.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isFenced, isWanted } from './task-facts.ts'
-import { describeVolume, isUp, listBound, waits } from './volume-facts.ts'
+import { describeVolume, isUp, listBound } from './volume-facts.ts'
 
 /** The clocks of two hosts may differ in speed by this factor. */
 const DRIFT = 11 / 9
@@ -256,16 +256,13 @@ export class VolumeDataChecker implements StepChecker {
 
   /**
    * Stops judging the tasks that a user may leave behind on a node that is not up: those without a
-   * fence after a request, and all of them in a swarm that does not wait. A second host with the
-   * node's identity can report the end of any task.
+   * fence after a request. A second host with the node's identity can report the end of any task.
    */
   #release(step: Step, volume: VolumeStep, users: readonly Mounted[]): void {
     const { before } = volume
     const outcome = findSwitch(volume)
     if (outcome?.kind === 'move') return
-    const isAll =
-      this.#world.wereCloned.has(before.nodeId) ||
-      (outcome?.cause !== 'request' && outcome?.kind !== 'promote' && !waits(step.after, before))
+    const isAll = this.#world.wereCloned.has(before.nodeId)
     const tasks: readonly Task[] = [
       ...users.map(({ task }) => task),
       ...step.before.tasks.by('node', before.nodeId),

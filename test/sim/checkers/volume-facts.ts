@@ -23,12 +23,6 @@ export function listBound(view: View, task: Mounter): readonly SwarmVolume[] {
     )
 }
 
-/** Whether the tasks of the volume wait for a lost home, rather than run on another node. */
-export function waits(view: View, { settings }: SwarmVolume): boolean {
-  const [cluster] = view.clusters.list()
-  return cluster?.spec?.waitsForVolumes === true || (settings?.standbys ?? 0) > 0
-}
-
 export function isUp(view: View, nodeId: string): boolean {
   return view.nodes.get(nodeId)?.status?.state === 'ready'
 }
@@ -51,8 +45,7 @@ export function mustFollow({ before, after }: Pick<Step, 'before' | 'after'>, ta
   return [before, after].some((view) =>
     listBound(view, task).some((volume) => {
       const isAway = volume.nodeId !== '' && volume.nodeId !== task.nodeId
-      const hasLeft = before.volumes.get(volume.id)?.nodeId === task.nodeId
-      return isClosed(volume) || (isAway && (hasLeft || waits(view, volume)))
+      return isClosed(volume) || isAway
     }),
   )
 }
@@ -95,7 +88,7 @@ export function suitsVolumes(view: View, task: Task, node: Node): boolean {
     isClosed(volume) ||
     volume.needsRestore ||
     hasFailingClaim(volume) ||
-    (isLost(view, volume.nodeId) && waits(view, volume))
+    isLost(view, volume.nodeId)
   const isElsewhere = ({ nodeId }: SwarmVolume): boolean =>
     nodeId !== '' && nodeId !== node.id && !isLost(view, nodeId)
   return (

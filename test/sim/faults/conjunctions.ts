@@ -1,6 +1,6 @@
 /**
  * Combinations of faults that are harmful only together and would rarely coincide by chance. Each
- * combination tests one safeguard in the design. Two examples of such safeguards are:
+ * combination tests one precaution in the design. Two examples of such precautions are:
  * - A proposal is valid only in its own term.
  * - A lagging manager does not send an agent an outdated task list.
  */

@@ -20,7 +20,6 @@ export const processFaults: readonly Fault[] = [
   { name: 'other version', classes: ['P7'], weight: 1, act: changeVersion },
 ]
 
-const VERSION_MAX = CLUSTER_VERSION + 3
 const RETURN_MAX_MS = 15_000
 /**
  * The maximum duration of a long process pause. Such a pause can last long enough for the cluster
@@ -140,7 +139,7 @@ function restartInTurn(context: FaultContext): boolean {
  */
 function changeVersion({ world }: FaultContext, node: SimNode): boolean {
   const isNew = node.version > world.clusterVersion
-  if (!node.isUp || node.version >= VERSION_MAX) return false
+  if (!node.isUp || world.clusterVersion === CLUSTER_VERSION) return false
   node.crash('all')
   node.version += isNew ? -1 : 1
   world.trace(`${node.id} is of version ${node.version}`)

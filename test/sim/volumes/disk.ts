@@ -2,7 +2,7 @@
  * The disk on which a simulated host keeps its volumes. For each name, one copy is in place, and
  * containers mount that one. All other copies lie aside. `jobs.ts` carries out the managers' orders.
  */
-import type { NodeCopy } from '../../../proto/gen/objects.ts'
+import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
 import type { KeptCopy } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { History } from './writes.ts'
@@ -64,9 +64,6 @@ export type Moment = {
   readonly histories: ReadonlyMap<string, History>
   readonly underWay: Set<string>
 }
-
-/** The released code, on which this disk runs too, has no `emptyNodeCopy`. */
-const PLAIN = { key: '', sinceWallMs: 0, isSetBack: false, restoreEpoch: 0 }
 
 export class VolumeDisk {
   readonly #copies = new Set<Copy>()
@@ -176,14 +173,14 @@ export class VolumeDisk {
   describeCopies(): readonly NodeCopy[] {
     const copies = this.list().flatMap((copy): readonly NodeCopy[] => {
       const { name, volumeId, epoch, key, restoreEpoch = 0 } = copy
-      const common = { ...PLAIN, name, volumeId, epoch }
+      const common = { ...emptyNodeCopy, name, volumeId, epoch }
       if (this.#inPlace.get(name) !== copy) return [{ ...common, kind: 'kept', key }]
       return epoch === 0 ? [] : [{ ...common, kind: 'live', restoreEpoch }]
     })
     const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
       const { name, volumeId, epoch, restoreEpoch = 0 } = snapshot
       return {
-        ...PLAIN,
+        ...emptyNodeCopy,
         restoreEpoch,
         kind: 'standby',
         name,

@@ -7,7 +7,7 @@ import type { SeededRandom } from '../../../lib/random.ts'
 import { localCaller } from '../../../manager/manager.ts'
 import { listVersions } from '../../../manager/model/references.ts'
 import type { View } from '../../../manager/store/view.ts'
-import { emptyClusterUpdate, type WriteRequest } from '../../../proto/gen/control.ts'
+import type { WriteRequest } from '../../../proto/gen/control.ts'
 import { emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeChange } from '../../../proto/gen/volumes.ts'
 import { isUp } from '../checkers/volume-facts.ts'
@@ -17,9 +17,6 @@ import { drawBy } from './draw.ts'
 import { BACKUP_SECRET, drawBackup, drawSettings, VOLUME_NAMES } from './volumes.ts'
 
 type Action = NonNullable<VolumeChange['action']>
-
-/** The chance that a turn changes whether an upgraded swarm waits is 1 in `WAIT_OF`. */
-const WAIT_OF = 40
 
 export class VolumeRequests {
   readonly #world: World
@@ -35,16 +32,11 @@ export class VolumeRequests {
 
   next(): void {
     const view = this.#world.checkers.reference.view()
-    const [cluster] = view.clusters.list()
     const volume = drawBy(this.#random)(...view.volumes.list(), undefined)
     if (listVersions(view, 'secret', BACKUP_SECRET).length === 0) {
       const annotations = { ...emptyAnnotations, name: BACKUP_SECRET }
       const spec = { ...emptySecretSpec, annotations, data: Uint8Array.of(1) }
       this.#send({ kind: 'secretCreate', secretCreate: { spec } })
-    } else if (cluster?.spec && !cluster.spec.waitsForVolumes && !this.#random.integer(WAIT_OF)) {
-      const spec = { ...cluster.spec, waitsForVolumes: true }
-      const clusterUpdate = { ...emptyClusterUpdate, version: cluster.meta?.version ?? 0, spec }
-      this.#send({ kind: 'clusterUpdate', clusterUpdate })
     } else if (volume !== undefined && this.#random.integer(this.#requestOf) === 0) {
       const action = this.#draw(view, volume)
       const isRenamed = action.kind === 'restore' && !action.restore.replace

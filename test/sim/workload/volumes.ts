@@ -36,8 +36,7 @@ export function withVolumes(spec: ServiceSpec, view: View, random: SeededRandom)
     const readOnly = random.integer(10) === 0
     return { ...emptyMount, type: 'volume' as const, source, target: `/data${at}`, readOnly }
   })
-  const isKnown = ([...view.clusters.list()][0]?.clusterVersion ?? 0) >= 4
-  const drawn = isBound && isKnown && random.integer(3) > 0 ? drawSettings(view, random) : undefined
+  const drawn = isBound && random.integer(3) > 0 ? drawSettings(view, random) : undefined
   const fence = { ...emptyDisconnect, stopAfterMs: 12_000 }
   const replicas = first === PER_SLOT ? draw(1, 2, 2) : 1
   const isSimple = random.integer(4) > 0
