@@ -2,7 +2,6 @@
 
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../manager/model/cluster-version.ts'
 import { isProduction } from '../../manager/model/production.ts'
 import { hasPreviewLogin } from '../../manager/model/routes/logins.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
@@ -85,9 +84,7 @@ export function describePreview(before: View, after: View, request: StackDeploy)
       ...(shared.length === 0
         ? []
         : [
-            supportsVersion(before, SAFE_DEPLOYMENTS_SINCE)
-              ? `the preview has mounted ${formatVolumes(shared)} before and keeps that data, which other stacks from this file may share: for data of its own, deploy the preview under a new name`
-              : `every stack from this file gets the same data in ${formatVolumes(shared)}: upgrade all nodes, or remove the key "name"`,
+            `the preview has mounted ${formatVolumes(shared)} before and keeps that data, which other stacks from this file may share: for data of its own, deploy the preview under a new name`,
           ]),
     ],
   }

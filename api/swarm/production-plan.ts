@@ -2,7 +2,7 @@
 import { formatBytes } from '../../lib/amount.ts'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { getProduction, hasSafeguards } from '../../manager/model/production.ts'
+import { getProduction } from '../../manager/model/production.ts'
 import { getUpdateConfig } from '../../manager/model/update-status.ts'
 import { findVolume, nameOfNodeId, needsConversion } from '../../manager/model/volumes/homes.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
@@ -54,26 +54,16 @@ function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
   const own = getBackupSchedule(view).settings?.destination?.repository
   const obstacle = findMirrorObstacle(later, '')
   const nodes = [...later.nodes.list()]
-  const hourly = hasSafeguards(later) ? 'every hour, or if that would stop their tasks, ' : ''
   const managers = nodes.filter(({ member }) => member !== undefined).length
   return {
     changes: [
       !obstacle && 'each new volume gets a mirror on a second host, and grows with its data',
       backupTo &&
-        `volumes are backed up to ${backupTo} ${hourly}every night at 03:00 ${timezone || 'UTC'}`,
+        `volumes are backed up to ${backupTo} every hour, or if that would stop their tasks, every night at 03:00 ${timezone || 'UTC'}`,
       isScheduled && 'the swarm is backed up there too, every night and after each change',
       !isScheduled &&
         own &&
         `the swarm keeps its backups to ${own}, and adds one after each change`,
-      hasSafeguards(later)
-        ? 'an update starts the new task first, unless that could harm data or needs a host port'
-        : 'a service without a volume or a host port starts its new task before it stops the old one',
-      hasSafeguards(later) &&
-        'a failed deployment is rolled back, and a swapped volume needs a confirmation',
-      hasSafeguards(later) &&
-        !hasSafeguards(view) &&
-        "containers no longer reach the swarm's own ports or the cloud's metadata address, unless their service has --reach",
-      !cluster?.spec?.waitsForVolumes && 'a task waits for its volume if the home is down',
     ],
     warnings: [
       obstacle && `no volume can have a mirror, because ${obstacle}`,

@@ -24,7 +24,7 @@ import { toPreviewImage } from '../../rules/stack/preview-tags.ts'
 import { type ContextFiles, locateDockerfile } from '../build/pack-context.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { readText } from '../text/read-text.ts'
-import { fetchSafeguards, type StoredSettings } from './stored-settings.ts'
+import type { StoredSettings } from './stored-settings.ts'
 
 /** It gives the image another digest than production's build of the same files, which must stay. */
 export const IMAGE_LABEL = 'tsswarm.built-for'
@@ -51,7 +51,6 @@ export async function chooseOwnImages(
     ])
     .filter(({ image }) => !image.includes('@'))
   if (built.length === 0) return new Map()
-  const hasSafeguards = await fetchSafeguards(client)
   const taken = new Set(
     listAt(await client.get('/services'))
       .filter((service) => textAt(service, 'Spec', 'Labels', STACK_LABEL) !== stack)
@@ -60,7 +59,7 @@ export async function chooseOwnImages(
   // An image without a name in the file always gets the preview's tag, so that it is removed later.
   const own = built.filter(
     ({ image, isWritten }) =>
-      !isWritten || taken.has(fullNameOf(image)) || (hasSafeguards && !namesPreview(image, stack)),
+      !isWritten || taken.has(fullNameOf(image)) || !namesPreview(image, stack),
   )
   return new Map(own.map(({ image }) => [fullNameOf(image), toPreviewImage(image, stack)]))
 }

@@ -27,7 +27,7 @@ import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { listNow } from '../../test/problems.ts'
 import { backupTo, specOf, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
-import { CLUSTER_VERSION, SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
+import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { formatJobName } from '../model/stack-settings/cleaning-job.ts'
 import { findPreviewData } from '../model/stack-settings/preview-data.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
@@ -544,21 +544,3 @@ test.each<Wanted>([{ replicas: 1 }, { mode: 'job' }, { mode: 'global' }])(
     expect(() => new Swarm({ ...DB, clean: wanted })).toThrow(/must never run/)
   },
 )
-
-test('an older swarm refuses data, and an older node that joins later gets no task of the preview', () => {
-  const swarm = new Swarm()
-  swarm.describe('n1', { version: SAFE_DEPLOYMENTS_SINCE - 1 })
-  expect(() => swarm.preview()).toThrow(/node n1 could not guard/)
-
-  swarm.describe('n1', { version: CLUSTER_VERSION })
-  swarm
-    .preview()
-    .endJob()
-    .describe('n1', { version: SAFE_DEPLOYMENTS_SINCE - 1 })
-  swarm.preview({ db: {}, web: { mounts: [], on: 'n1' } })
-  expect(swarm.reasons('pr_web')).toEqual([expect.stringContaining('needs a newer tsswarm')])
-
-  const object = { ...getCluster(swarm.view), clusterVersion: 5 }
-  swarm.write([{ kind: 'update', table: 'clusters', object }])
-  expect(() => swarm.preview()).toThrow(/--data-from needs cluster version 6/)
-})

@@ -8,10 +8,6 @@ const ProductionJson = object(
   {
     BackupTo: about(text, 'the place above the repositories of the backups'),
     Timezone: text,
-    Safeguards: about(
-      flag,
-      'whether the defaults apply that refuse or undo a deployment; absent until all managers know them',
-    ),
   },
 )
 

@@ -3,13 +3,7 @@
  * them, because their destination receives every secret.
  */
 import { checkUnscoped } from '../../../manager/model/access/access.ts'
-import {
-  DATA_SAFETY_SINCE,
-  SAFE_DEPLOYMENTS_SINCE,
-  supportsVersion,
-} from '../../../manager/model/cluster-version.ts'
-import { getProduction, hasSafeguards } from '../../../manager/model/production.ts'
-import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
+import { getProduction } from '../../../manager/model/production.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import type { ProductionPlanJson } from '../../../rules/api/production.ts'
 import { probeProduction } from '../../backup/destination.ts'
@@ -26,16 +20,9 @@ export const productionRoutes: readonly Route[] = [
       Enabled: isOn,
       BackupTo: backupTo || undefined,
       Timezone: timezone || undefined,
-      Safeguards: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? hasSafeguards(view) : undefined,
     }
   }),
-  serve('GET /safeguards', async (api, ask) => {
-    const view = await readView(api, ask)
-    return {
-      Enabled: hasSafeguards(view),
-      Supported: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE),
-    }
-  }),
+  serve('GET /safeguards', async () => ({ Enabled: true, Supported: true })),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
     const { BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
     const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))
@@ -52,8 +39,6 @@ async function change(
   isPlan: boolean,
 ): Promise<ProductionPlanJson> {
   const view = await api.backend.read('linearizable')
-  const tooNew = refuseNewFeature(view, { name: 'production', since: DATA_SAFETY_SINCE })
-  if (tooNew !== undefined) throw tooNew
   const plan = await api.backend.runPlan((forecaster) =>
     describeProduction(forecaster, view, productionUpdate, api.wallMs()),
   )

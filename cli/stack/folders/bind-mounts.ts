@@ -26,7 +26,6 @@ import type { StackObjects } from '../../../rules/stack/map-project.ts'
 import { applyAll, type StackContext, unlessEmpty } from '../../../rules/stack/mapping.ts'
 import type { Client } from '../../client.ts'
 import { listDeployed } from '../deployed-specs.ts'
-import { fetchSafeguards } from '../stored-settings.ts'
 import { type Bind, findDeployedSpec, listBinds, listTargets, MOUNTS, wasSent } from './binds.ts'
 import { hasDataFile, isFilledFromTemplates, isNamedLikeFile } from './data-source.ts'
 import { type LargeSource, toImageMounts } from './folder-images.ts'
@@ -47,7 +46,6 @@ type Swarm = {
   readonly volumes: ReadonlyMap<string, VolumeStatus>
   /** The reply of `/info`, if the daemon runs on the client's machine. */
   readonly local: Json
-  readonly hasSafeguards: boolean
 }
 
 type Outcome = {
@@ -83,9 +81,7 @@ export async function withProjectFiles(
     }),
   )
   const open = binds.filter((bind) => !kept.has(bind))
-  const staysHere = (sharers: readonly Bind[]): boolean =>
-    !swarm.hasSafeguards && sharers.every((each) => runsHere(each, swarm))
-  const volumes = await listFolderVolumes(open, { ...swarm, isPreview, staysHere }, context)
+  const volumes = await listFolderVolumes(open, { ...swarm, isPreview }, context)
   const messages: string[] = []
   const warn = (line: string): void => void messages.push(line)
   const planned = await Promise.allSettled(
@@ -96,7 +92,7 @@ export async function withProjectFiles(
     () =>
       mapOrRefuse(open, (bind) => {
         const sharers = bySource.get(bind.source) ?? []
-        return [bind, decide(bind, { sharers, volumes, swarm, staysHere }, context)] as const
+        return [bind, decide(bind, { sharers, volumes, swarm }, context)] as const
       }),
     () =>
       mapOrRefuse(planned, (result) => {
@@ -121,21 +117,20 @@ export async function withProjectFiles(
 }
 
 async function readSwarm(client: Client, { stack, repository }: StackContext): Promise<Swarm> {
-  // An older daemon lacks these operations, and a role may lack their permissions.
+  // A role may lack the permission to list the volumes.
   const unlessHidden = (error: unknown): undefined => {
-    if (!isCode(error, 'not-found') && !isCode(error, 'permission-denied')) throw error
+    if (!isCode(error, 'permission-denied')) throw error
   }
   const isLocal = client.isLocal && repository === undefined
-  const [deployed, volumes = [], local, hasSafeguards] = await Promise.all([
+  const [deployed, volumes = [], local] = await Promise.all([
     listDeployed(client, stack),
     client.ask('GET /volumes', {}).catch(unlessHidden),
     isLocal ? client.get('/info') : undefined,
-    fetchSafeguards(client),
   ])
   // A removed volume has no data that a service would get.
   const present = volumes.filter(({ State }) => State !== 'removed')
   const byName = new Map(present.map((each) => [each.Name, each]))
-  return { deployed, volumes: byName, local, hasSafeguards }
+  return { deployed, volumes: byName, local }
 }
 
 /** The managers mount the volume in place of a folder that `volume import` has moved. */
@@ -163,7 +158,6 @@ type Surroundings = {
   readonly sharers: readonly Bind[]
   readonly volumes: readonly FolderVolume[]
   readonly swarm: Swarm
-  readonly staysHere: (sharers: readonly Bind[]) => boolean
 }
 
 function decide(bind: Bind, around: Surroundings, { project, stack }: StackContext): Outcome {
@@ -182,12 +176,7 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   const isWritten = sharers.some((each) => !each.isReadOnly)
   const isSendable = !('reason' in found) && found.files.length > 0
   const isForHost = 'reason' in found && found.kind === 'other'
-  const mayStay = !isSendable || (isWritten && (found.isFolder || hasDataFile(source, found)))
-  if (
-    isForHost
-      ? sharers.every((each) => runsHere(each, swarm))
-      : mayStay && around.staysHere(sharers)
-  ) {
+  if (isForHost && sharers.every((each) => runsHere(each, swarm))) {
     bind.say('is mounted from this host, which is the only node that can run the service')
     return keep(bind, undefined)
   }

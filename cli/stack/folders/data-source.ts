@@ -105,9 +105,9 @@ export function looksLikeData(
 export function isSentAnyway(
   sharers: readonly Bind[],
   project: string,
-  { hasSafeguards, isPreview }: Readonly<Record<'hasSafeguards' | 'isPreview', boolean>>,
+  isPreview: boolean,
 ): boolean {
-  if (hasSafeguards && !isPreview && !sharers.every(isGlobal)) return false
+  if (!isPreview && !sharers.every(isGlobal)) return false
   return sharers.every((bind) => {
     if (bind.isInHome) return false
     const inner = listTargets(bind.spec).flatMap((each) => findSubpath(each, bind.target) || [])
@@ -118,7 +118,7 @@ export function isSentAnyway(
       ({ path, data }) => data.length === 0 || posix.basename(path).startsWith('.git'),
     )
     if (isWaiting || hasDataFile(bind.source, found)) return false
-    return !hasSafeguards || !isPlainlyData(bind, found)
+    return !isPlainlyData(bind, found)
   })
 }
 

@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto'
 import { FILES_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { IMAGE, PLATFORMS } from '../../../lib/docker/spec-paths.ts'
-import { isCode, messageOf } from '../../../lib/errors.ts'
+import { messageOf } from '../../../lib/errors.ts'
 import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
 import { joinPieces, type TarWriter, writeTar } from '../../../lib/io/tar.ts'
 import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.ts'
@@ -128,13 +128,6 @@ async function build(
   const { pack, listings, builder } = files
   const query = new URLSearchParams({ t: files.tag, q: '1' })
   const tag = builder.nameOf(files.tag)
-  const safeguards = await given.client.ask('GET /safeguards', {}).catch((error: unknown) => {
-    if (!isCode(error, 'not-found')) throw error
-  })
-  if (safeguards?.Supported !== true)
-    throw refuse(
-      'is too large for configs, and only an upgraded swarm can add it to the image: run tsswarm upgrade',
-    )
   const progress = newProgress(given, `${shown}: adding to image ${tag}`, listings)
   const context = writeTar((writer) =>
     pack({ add: (entry, data = []) => writer.add(entry, progress.count(data)) }),

@@ -36,9 +36,6 @@ export type Situation = {
   readonly deployed: readonly Json[]
   readonly volumes: ReadonlyMap<string, VolumeStatus>
   readonly isPreview: boolean
-  readonly hasSafeguards: boolean
-  /** Whether the mounts of one source stay bind mounts, because this host is their only node. */
-  readonly staysHere: (sharers: readonly Bind[]) => boolean
 }
 
 const PATH_LENGTH_MAX = 60
@@ -81,7 +78,7 @@ export async function listFolderVolumes(
       project: project.folder,
       wasSent: isSent,
     })
-    const isData = mayBeData && !isSentAnyway(sharers, project.folder, situation)
+    const isData = mayBeData && !isSentAnyway(sharers, project.folder, situation.isPreview)
     const lacksFiles = isBare(own.glance) && !isSent
     const outerPaths = listOuterPaths(path)
     const mounted = outerPaths.flatMap((each) => found.get(each) ?? [])[0]
@@ -92,7 +89,7 @@ export async function listFolderVolumes(
     else if (mounted && (isData || lacksFiles || !situation.isPreview)) volume = mounted
     else if (former !== undefined && ((situation.isPreview ? isData : mayBeData) || lacksFiles))
       volume = await open(former)
-    else if (isData && !situation.staysHere(sharers)) volume = own
+    else if (isData) volume = own
     if (volume === undefined) continue
     volume.binds.push(...sharers)
     found.set(volume.path, volume)

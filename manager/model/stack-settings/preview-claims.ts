@@ -12,40 +12,29 @@ import type { View } from '../../store/view.ts'
 import type { Owner } from '../claims/owner.ts'
 import { CLAIMS } from '../claims/table.ts'
 import { findPlaceKey, listRuleKeys, listUseKeys } from '../claims/uses.ts'
-import { hasSafeguards } from '../production.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 
-type Entry = { readonly owner: Owner; readonly kind?: string }
-
-/** The kinds of entries that a service has now. The others wait for a deployment or a rollback. */
-const IN_USE = [undefined, 'published', 'route', 'mounted']
+type Entry = { readonly owner: Owner }
 
 const PROTOCOLS = ['udp', 'sctp'] as const
 
 export class PreviewClaims {
   readonly stack: string
-  readonly #isStrict: boolean
   /** What the preview's services have now. */
   readonly #own: ReadonlySet<string>
   readonly #listEntries: (claim: string) => readonly Entry[]
 
   constructor(view: View, stack: string) {
     this.stack = stack
-    this.#isStrict = hasSafeguards(view)
     const specs = listStackServices(view, stack).flatMap(({ spec }) => spec ?? [])
     this.#own = new Set(specs.flatMap((spec) => listClaims(view, spec)))
     this.#listEntries = newLookup(view)
   }
 
-  /** Returns whether the preview gets an object of its own in place of the one with this name. */
-  needsOwnName(claim: string): boolean {
-    return !this.#own.has(claim) || (this.#isStrict && this.#isTaken(claim))
-  }
-
-  /** Without the safeguards, a preview gives way only where another stack has the same thing. */
+  /** A preview keeps only what it has already, and no other stack has. */
   mustGiveUp(claim: string): boolean {
-    return this.needsOwnName(claim) && (this.#isStrict || this.#isTaken(claim))
+    return !this.#own.has(claim) || this.#isTaken(claim)
   }
 
   /** Returns whether the mount reaches data of others, to which the preview does not write yet. */
@@ -65,10 +54,8 @@ export class PreviewClaims {
   }
 
   #isTaken(claim: string): boolean {
-    return this.#listEntries(claim).some(
-      ({ kind, owner }) =>
-        (this.#isStrict || IN_USE.includes(kind)) &&
-        owner.some((labels) => labels.get(STACK_LABEL) !== this.stack),
+    return this.#listEntries(claim).some(({ owner }) =>
+      owner.some((labels) => labels.get(STACK_LABEL) !== this.stack),
     )
   }
 }

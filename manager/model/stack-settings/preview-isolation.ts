@@ -23,7 +23,6 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { findPlaceKey, isTraefikLabel } from '../claims/uses.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
@@ -46,9 +45,7 @@ export function toPreviewRequest(
 ): { readonly request: StackDeploy; readonly notes: readonly string[] } {
   const { name, expiresMs } = request
   const isRunning = findPreview(view, name) && listStackServices(view, name).length > 0
-  // An older leader would give the preview the shared data back.
-  if ((expiresMs === 0 && !isRunning) || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
-    return { request, notes: [] }
+  if (expiresMs === 0 && !isRunning) return { request, notes: [] }
   const isolation = new Isolation(view, request)
   const isClosed = (findPreview(view, name)?.data ?? request.data)?.allowsOutbound === false
   const isolated = {
@@ -266,7 +263,7 @@ class Isolation {
   }
 
   #needsOwn(kind: Kind, given: string, name: string): boolean {
-    return !name.startsWith(`${this.#stack}_`) && this.#claims.needsOwnName(`${kind} ${given}`)
+    return !name.startsWith(`${this.#stack}_`) && this.#claims.mustGiveUp(`${kind} ${given}`)
   }
 
   #mustLeave(claim: string): boolean {

@@ -5,7 +5,7 @@ import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
-import { hasSafeguards, isProduction } from '../production.ts'
+import { isProduction } from '../production.ts'
 import { findLastingObstacle } from '../volumes/backup-checks.ts'
 import { FOLLOW_MS, getKnownWallMs, hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
@@ -42,7 +42,7 @@ export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: O
   }
   if (reachMs !== undefined) {
     const text = reachMs < 2 * MINUTE_MS ? 'just begun' : `${formatReach(reachMs)} back`
-    const everyMs = hasSafeguards(survey.view) ? volume.settings?.backup?.everyMs : undefined
+    const everyMs = volume.settings?.backup?.everyMs
     return { backups: { ms: reachMs, text, everyMs }, weakness, pending }
   }
   if (pending !== undefined) return { backups: { ms: -1, text: 'being set up' }, pending }

@@ -5,11 +5,9 @@ import type { Route } from '../../../proto/gen/routes.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
 import { endsTls, isAnyNode, needsExposedPort } from '../../../rules/routes/route.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../cluster-version.ts'
 import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
-import { hasSafeguards } from '../production.ts'
 import { listLogins } from '../routes/logins.ts'
 import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { judgeDiscovery } from './discovery.ts'
@@ -43,7 +41,7 @@ export function judgeExposure(survey: Survey, subject: Subject): readonly Findin
     ...judgeRoutes(survey, subject.service),
     ...ports.flatMap((port) => judgePort(survey, subject, port)),
     ...judgeHostNetwork(survey, subject),
-    ...judgeReach(survey, subject),
+    ...judgeReach(subject.service),
     ...judgeDiscovery(survey, subject),
   ]
 }
@@ -160,18 +158,10 @@ function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] 
   return [{ open, weakness: port === undefined ? undefined : weakness }]
 }
 
-/** Names the ways in which the tasks pass the shield of the production settings. */
-function judgeReach({ view }: Survey, { service, running }: Subject): readonly Finding[] {
-  if (!hasSafeguards(view)) return []
+/** Names the closed ports and addresses that the tasks may reach all the same. */
+function judgeReach(service: Service): readonly Finding[] {
   const reach = service.spec?.task?.container?.reach ?? []
-  const older = running
-    .flatMap(({ nodeId }) => view.nodes.get(nodeId) ?? [])
-    .find(({ description }) => (description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
-  return [
-    reach.length > 0 && `${nameOf(service)} may reach ${reach.join(' and ')}.`,
-    older &&
-      `Containers on ${nameOfNode(older)} reach the swarm's own ports until that node is upgraded.`,
-  ].flatMap((note) => (note ? { note } : []))
+  return reach.length > 0 ? [{ note: `${nameOf(service)} may reach ${reach.join(' and ')}.` }] : []
 }
 
 function findPublicHost({ view }: Survey, { running }: Subject): Node | undefined {

@@ -4,7 +4,6 @@ import { getSetKey } from '../../../rules/data/checkpoints.ts'
 import { describeMissedPoint } from '../checkpoints/missed.ts'
 import { describePoints, findReachMs } from '../checkpoints/reach.ts'
 import { getMethod, listSet, stateOf } from '../checkpoints/sets.ts'
-import { hasSafeguards } from '../production.ts'
 import { formatReach } from '../volumes/outlook.ts'
 import type { Finding } from './finding.ts'
 import type { Survey } from './survey.ts'
@@ -12,7 +11,7 @@ import type { Survey } from './survey.ts'
 /** The volumes of a stack give the same note, which the table shows once. */
 export function judgePoints(survey: Survey, volume: SwarmVolume): Finding {
   const { view, sight } = survey
-  if (!hasSafeguards(view) || volume.nodeId === '') return {}
+  if (volume.nodeId === '') return {}
   const key = getSetKey(volume)
   const set = listSet(view, key)
   survey.spend(set.length)

@@ -16,14 +16,12 @@ import {
   type StackSettings,
 } from '../../../proto/gen/stack-settings.ts'
 import { isClosedNetwork } from '../../../rules/data/closed-network.ts'
-import { nameOfNode } from '../../model/node.ts'
 import { findCleaner, toCleaningJob } from '../../model/stack-settings/cleaning-job.ts'
 import { chooseCopies } from '../../model/stack-settings/preview-copies.ts'
 import {
   findPreviewData,
   isCleaning,
   isDataUnderWay,
-  PREVIEW_DATA_SINCE,
 } from '../../model/stack-settings/preview-data.ts'
 import { findPreview, hasPreview, listPreviews } from '../../model/stack-settings/previews.ts'
 import { readSettings } from '../../model/stack-settings/settings.ts'
@@ -91,14 +89,6 @@ export function withCopies(before: View, request: StackDeploy, handled: Handled)
   if (!hasPreview(settings) || asked === undefined || asked.copies.length > 0) return handled
   if (listStackServices(view, asked.source).length === 0)
     throw refusal(`there is no stack ${asked.source} to take data from`, 'failed-precondition')
-  const old = [...view.nodes.list()].find(
-    ({ description }) => description !== undefined && description.version < PREVIEW_DATA_SINCE,
-  )
-  if (old !== undefined)
-    throw refusal(
-      `node ${nameOfNode(old)} could not guard the data of a preview: upgrade it first`,
-      'failed-precondition',
-    )
   const cleaner = findCleaner(view, asked.source)
   const copies = chooseCopies(view, settings, asked, request.leavesVolumes)
   const data = { ...asked, copies, job: cleaner?.spec?.annotations?.name ?? '' }

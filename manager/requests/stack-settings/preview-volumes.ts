@@ -11,7 +11,6 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import type { Preview } from '../../../proto/gen/stack-settings.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
-import { hasSafeguards } from '../../model/production.ts'
 import { PreviewClaims } from '../../model/stack-settings/preview-claims.ts'
 import { isSealed } from '../../model/stack-settings/preview-data.ts'
 import {
@@ -61,7 +60,7 @@ export function withPreviews(
     const settings = readSettings(draft.view, stack)
     if (!hasPreview(settings)) continue
     if (stacks.has(stack)) checkNotEnding(view, settings)
-    if (stacks.has(stack) && hasSafeguards(view)) checkOwnData(view, stack, services)
+    if (stacks.has(stack)) checkOwnData(view, stack, services)
     for (const { name } of view.volumes.by('preview', settings.preview.id))
       if (names.has(name))
         throw refusal(

@@ -16,12 +16,10 @@ import {
 } from '../../../proto/gen/stack-settings.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
-import { nameOfNode } from '../../model/node.ts'
 import {
   getPreviewState,
   hasPreview,
   listLostVolumes,
-  PREVIEWS_SINCE,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import { getLastNumber, listStackServices } from '../../model/stacks.ts'
@@ -94,14 +92,6 @@ function checkExpiry(view: View, request: StackDeploy, known: Preview | undefine
   if (!makesPreview && listStackServices(view, name).length > 0)
     throw refusal(
       `stack ${name} exists and does not expire: give the preview another name, or add --make-preview if this stack is to remove itself`,
-      'failed-precondition',
-    )
-  const old = [...view.nodes.list()].find(
-    ({ description }) => description !== undefined && description.version < PREVIEWS_SINCE,
-  )
-  if (old !== undefined)
-    throw refusal(
-      `node ${nameOfNode(old)} could not delete the volumes of a preview: upgrade it first`,
       'failed-precondition',
     )
 }

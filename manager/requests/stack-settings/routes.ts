@@ -17,7 +17,6 @@ import { findPortProblem } from '../../../rules/routes/exposed-port.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
 import { stripStack } from '../../../rules/stack/export/names.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import {
   findActiveRoute,
   findRoutedService,
@@ -73,9 +72,7 @@ export function withRouteEdit(
     throw refusal(
       `stack ${stack} remembers no route ${missing.slice(0, 100)}: it has ${known.join(', ') || 'none'}`,
     )
-  const [author] = supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
-    ? listLimited(getSender(view, context))
-    : []
+  const [author] = listLimited(getSender(view, context))
   const added = add.map(({ service, text }): StackRoute => {
     const name = formatServiceName(stack, service)
     if (!SERVICE_NAME.test(name) || name.length > 63)

@@ -10,7 +10,6 @@ import type {
   StoredVariable,
 } from '../../../proto/gen/stack-settings.ts'
 import { ADMIN } from '../../model/access/access.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import { findBranch } from '../../model/following/branches.ts'
 import { limitChanges } from '../../model/history/changes.ts'
 import {
@@ -137,8 +136,7 @@ export function withoutVariables(
   const { stack, revisions } = settings
   const sender = listLimited(getSender(view, context))
   const isInUse = listStackServices(view, stack).length > 0 || findBranch(view, stack) !== undefined
-  if (sender.length === 0 || !isInUse || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
-    return { ...settings, revisions: [], deployedRevision: 0 }
+  if (sender.length === 0 || !isInUse) return { ...settings, revisions: [], deployedRevision: 0 }
   const writers = new Map(readWriters(view, revisions))
   for (const variable of revisions[0]?.variables ?? []) writers.set(keyOf(variable), sender)
   const emptied = withRevision(view, settings, { variables: [], writers, reasons: [] }, context)
