@@ -50,7 +50,6 @@ export function describeProduction(
 
 function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
   const { backupTo, timezone } = getProduction(later)
-  const [cluster] = view.clusters.list()
   const own = getBackupSchedule(view).settings?.destination?.repository
   const obstacle = findMirrorObstacle(later, '')
   const nodes = [...later.nodes.list()]
