@@ -1,6 +1,5 @@
 /** Says where the named volumes of services live, and why. `data-notes.ts` calls it. */
 import { getMostReplicas } from '../../manager/model/autoscaling/replicas.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { isGlobal } from '../../manager/model/mode.ts'
 import { matchesPlacement } from '../../manager/model/outdated-task.ts'
 import { listRemovedCopies } from '../../manager/model/volumes/copies.ts'
@@ -32,12 +31,10 @@ export function listVolumeNotes(
   services: readonly Service[],
 ): { readonly Warnings: readonly string[]; readonly Notes: readonly string[] } {
   const uses = Map.groupBy(services.flatMap(listUses), ({ mount }) => nameOfMount(mount))
-  const notes = supportsVersion(views.now, VOLUMES_SINCE)
-    ? [...uses].flatMap(([name, each]) => [
-        ...describeVolume(views, name, each),
-        ...describeWriters(views.later, name),
-      ])
-    : [...uses].map(() => ({ text: 'volumes get a home once all managers are upgraded' }))
+  const notes = [...uses].flatMap(([name, each]) => [
+    ...describeVolume(views, name, each),
+    ...describeWriters(views.later, name),
+  ])
   const textsOf = (isWarning: boolean): readonly string[] => [
     ...new Set(
       notes.filter((each: Note) => !!each.isWarning === isWarning).map(({ text }) => text),

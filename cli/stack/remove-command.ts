@@ -1,9 +1,8 @@
-/** Declares `tsswarm stack rm`. It asks only with safeguards and a terminal, so scripts keep working. */
+/** Declares `tsswarm stack rm`. It asks only in a terminal, so scripts keep working. */
 import { isCode } from '../../lib/errors.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
 import { printNotes } from './print-notes.ts'
-import { fetchSafeguards } from './stored-settings.ts'
 
 export const rmCommand: CommandSpec = {
   name: 'rm',
@@ -27,7 +26,6 @@ export const rmCommand: CommandSpec = {
 
 /** A name without services needs no question, because it is mistyped or only has leftovers. */
 async function confirmRemoval({ args, flags, world, client }: Invocation): Promise<void> {
-  if (!(await fetchSafeguards(client))) return
   const stacks = await client.ask('GET /stacks', {}).catch((error: unknown) => {
     if (!isCode(error, 'permission-denied')) throw error
   })

@@ -26,12 +26,7 @@ import {
 import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
-import {
-  findMissingSecret,
-  isCreating,
-  isFirstBackupDue,
-  knowsRepositories,
-} from '../model/volumes/backups.ts'
+import { findMissingSecret, isCreating, isFirstBackupDue } from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { getFingerprint, mayFollowChange } from './changes.ts'
@@ -74,11 +69,7 @@ function apply(
     case 'update':
       return update(view, body.update, context)
     case 'request':
-      return request(
-        getBackupSchedule(view),
-        body.request.startAgain && knowsRepositories(view),
-        context,
-      )
+      return request(getBackupSchedule(view), body.request.startAgain, context)
     case 'begin':
       return begin(view, body.begin, context)
     case 'end':

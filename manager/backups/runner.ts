@@ -91,7 +91,7 @@ export class BackupRunner {
       access,
       keep: settings.keep,
       isRequested: run.isRequested,
-      expectsRepository: expectsSwarmRepository(view, getBackupSchedule(view)),
+      expectsRepository: expectsSwarmRepository(getBackupSchedule(view)),
       checks,
     }
     return { kind: 'start', order }

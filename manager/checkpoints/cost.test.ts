@@ -9,7 +9,6 @@ import { changedTasks, lookAtAll } from '../../test/orchestration.ts'
 import { counting } from '../../test/read-count.ts'
 import { specOf, volumeNode } from '../../test/volume-swarm.ts'
 import { handleWrite } from '../handlers.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
 import type { Changed } from '../store/round.ts'
 import { newCheckpointReconciler } from './loop.ts'
 
@@ -19,7 +18,7 @@ const each = <T>(make: (at: number) => T): T[] => Array.from({ length: COUNT }, 
 
 /** Each service has a volume, and a task that waits for its turn in an update. */
 const VIEW = storeWith({
-  clusters: [cluster({ production: { isOn: true, statedVersion: SAFE_DEPLOYMENTS_SINCE } })],
+  clusters: [cluster({ production: { isOn: true } })],
   nodes: each((at) => volumeNode(`n${at}`, SUPPORT)),
   services: each((at) =>
     service({ id: `db${at}`, spec: specOf(`db${at}`, { mounts: [`v${at}`] }) }),

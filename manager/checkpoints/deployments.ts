@@ -17,7 +17,6 @@ import {
 } from '../model/checkpoints/sets.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { newDirtyTest } from '../model/outdated-task.ts'
-import { hasSafeguards } from '../model/production.ts'
 import { findStackName } from '../model/stacks.ts'
 import {
   awaitsCheckpoint,
@@ -52,7 +51,6 @@ export function withCheckpoints(
   const changed = [...new Map(listChanged(changes).map((each) => [each.id, each])).values()]
   const renewed = changed.filter((service) => startsNewTasks(view, service))
   for (const stack of new Set(renewed.map(findStackName))) refuseRewinding(view, stack)
-  if (!hasSafeguards(view)) return changes
   const draft = new Draft(view)
   draft.apply(changes)
   const cause = getCause(body)

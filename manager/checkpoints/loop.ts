@@ -9,7 +9,6 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey } from '../../rules/data/checkpoints.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { isAwaited, listSet, listUncovered, stateOf, withState } from '../model/checkpoints/sets.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { type KeyOutcome, newReconciler } from '../orchestrator/reconciler.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Change } from '../store/change.ts'
@@ -41,7 +40,7 @@ export function newCheckpointReconciler(handleWrite: Handle<WriteRequest>): Reco
 }
 
 function listTouched({ view, changed }: Round, rewinding: ReadonlySet<string>): Iterable<string> {
-  if (view.volumes.size === 0 || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return []
+  if (view.volumes.size === 0) return []
   const { volumes, tasks, clusters } = changed.ids
   if (changed.all || clusters.size > 0) return new Set([...view.volumes.list()].map(getSetKey))
   const touched = [...volumes].flatMap((id) => view.volumes.get(id) ?? [])

@@ -21,7 +21,7 @@ import {
   wantsCheckpoints,
   withState,
 } from '../model/checkpoints/sets.ts'
-import { hasSafeguards } from '../model/production.ts'
+import { isProduction } from '../model/production.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -58,9 +58,9 @@ function take(view: View, { stack, volume }: CheckpointChange, context: HandlerC
   const subject = stack ? `stack ${stack} has no volume that gets` : `volume ${volume} gets no`
   if (!volumes.some(({ name }) => (volume || name) === name))
     refuse(
-      hasSafeguards(view)
+      isProduction(view)
         ? `${subject} checkpoints, which need a mirror, or backups of one instant: see 'tsswarm doctor'`
-        : "checkpoints need the production settings of this version: run 'tsswarm swarm update --production'",
+        : "checkpoints need the production settings: run 'tsswarm swarm update --production'",
     )
   for (const each of volumes.filter(isRewinding)) refuse(`${describeRewinding(each)}: wait for it`)
   // Without its error, a volume whose checkpoints have failed tries again, and takes no backup instead.

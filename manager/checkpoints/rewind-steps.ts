@@ -114,7 +114,6 @@ export function planRestore(
   if (typeof node === 'string') return node
   const consent = { isAutomatic: false, allowsForeign: false, allowsLive: false }
   const terms = planRestoreTerms(view, volume, node.id, consent)
-  if (typeof terms === 'string') return terms
   const backup = { ...emptyBackupSettings, destination }
   const restore = { backup, sourceName: volume.name, snapshot: backupId, terms }
   return { kind: 'restore', cause: 'request', nodeId: node.id, ...restore }

@@ -233,7 +233,7 @@ function isWritten(volume: SwarmVolume): boolean {
   return isInPlace ? writtenEpoch === volume.epoch : writtenEpoch > 0
 }
 
-function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
+function withEnd({ now, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
   const { rewind, outcomes, wish } = stateOf(volume)
   if (rewind === undefined) return volume
   const { id, undoId, author, stack, source, phase, operationId } = rewind
@@ -269,5 +269,5 @@ function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: stri
   if (!hasBegun) return ended
   // Until the next checkpoint and the next backup, the newest ones have the data that was given up.
   const due = withState(ended, { nextMs: now + RESUME_MS })
-  return rewind.isInPlace ? withOwedBackup(view, withOutdatedBackups(due), wallMs) : due
+  return rewind.isInPlace ? withOwedBackup(withOutdatedBackups(due), wallMs) : due
 }

@@ -6,7 +6,6 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { CloneReport } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { CLONE_REPORT_MS } from '../../rules/node-reports.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import type { Handle } from '../store/handler.ts'
 
 const CLONES_MAX = 8
@@ -20,7 +19,7 @@ export const handleCloneReport: Handle<CloneReport> = (view, request, { caller, 
     throw new SwarmError('not-found', `node ${caller.nodeId} is not part of the swarm`)
   const known = node.clones.find(({ addr }) => addr === request.addr)
   const isDue = known ? known.untilMs - now <= LISTED_MS / 2 : node.clones.length < CLONES_MAX
-  if (!isDue || !supportsVersion(view, DATA_SAFETY_SINCE)) return { changes: [], reply: {} }
+  if (!isDue) return { changes: [], reply: {} }
   const hostname = request.hostname.slice(0, HOSTNAME_LENGTH_MAX).replace(/[^\w.-]/g, '?')
   const clone = { hostname, addr: request.addr, untilMs: now + LISTED_MS }
   const clones = known

@@ -1,18 +1,11 @@
 /** Decides how much of a node's list of volumes and copies the managers store. */
 import {
-  emptyVolumeSupport,
   encodeNodeCopy,
   type NodeCopy,
   type NodeDescription,
   type VolumeSupport,
 } from '../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
-import {
-  DATA_SAFETY_SINCE,
-  SAFE_DEPLOYMENTS_SINCE,
-  supportsVersion,
-  VOLUMES_SINCE,
-} from '../model/cluster-version.ts'
 import type { View } from '../store/view.ts'
 
 /** A node must fit into one log entry, also with the most volumes and the longest names. */
@@ -20,14 +13,10 @@ const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
-export function toStoredSupport(view: View, support: VolumeSupport): VolumeSupport {
-  const isSupported = supportsVersion(view, DATA_SAFETY_SINCE)
+export function toStoredSupport(_view: View, support: VolumeSupport): VolumeSupport {
   const volumes = support.volumes.map((volume) =>
-    isSupported && /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
+    /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )
-  const { rsync, btrfs, restic } = support
-  if (!isSupported)
-    return { ...emptyVolumeSupport, rsync, btrfs, restic, volumes, isPartial: support.isPartial }
   const names = new Set(volumes.map(({ name }) => name))
   const filling = new Map(
     [...support.filling].filter(([name]) => names.has(name)).slice(0, FILLING_MAX),
@@ -39,16 +28,16 @@ export function toStoredSupport(view: View, support: VolumeSupport): VolumeSuppo
 
 /** Returns whether the swarm can now store what an earlier cluster version has dropped. */
 export function canStoreMore(
-  view: View,
+  _view: View,
   said?: NodeDescription,
   stored?: NodeDescription,
 ): boolean {
   const lacksMemory = Boolean(said?.hostMemoryBytes) && stored?.hostMemoryBytes === 0
-  if (lacksMemory && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return true
+  if (lacksMemory) return true
   if (said?.volumeSupport === undefined) return false
-  if (stored?.volumeSupport === undefined) return supportsVersion(view, VOLUMES_SINCE)
+  if (stored?.volumeSupport === undefined) return true
   const isDropped = said.volumeSupport.listsCopies && !stored.volumeSupport.listsCopies
-  return isDropped && supportsVersion(view, DATA_SAFETY_SINCE)
+  return isDropped
 }
 
 function isPrintable({ name, volumeId, key }: NodeCopy): boolean {

@@ -16,7 +16,6 @@ import {
   findDueWallMs,
   getRetryPauseMs,
   isBackupOverdue,
-  knowsRepositories,
   type Scheduled,
 } from './volumes/backups.ts'
 
@@ -117,8 +116,8 @@ export function findNextBackupWallMs(view: View): number | undefined {
 }
 
 /** Returns whether the backup under way must not create its repository, because there has been one. */
-export function expectsSwarmRepository(view: View, { run, succeeded }: BackupSchedule): boolean {
-  if (run === undefined || run.startsAgain || !knowsRepositories(view)) return false
+export function expectsSwarmRepository({ run, succeeded }: BackupSchedule): boolean {
+  if (run === undefined || run.startsAgain) return false
   return (
     succeeded?.repository === run.repository &&
     (succeeded.nodeId === run.nodeId || succeeded.result?.place === 'remote')

@@ -27,14 +27,11 @@ import {
 import { parseLogDriver } from '../../rules/log-driver.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { CLUSTER_NAME, getCluster, NODE_CERT_EXPIRY_MIN_MS, rotateTokens } from '../ca/ca.ts'
-import { CHANGING_NETWORKS_SINCE } from '../model/cluster-version.ts'
 import { HEARTBEAT_MAX_MS } from '../model/heartbeat.ts'
 import { listSigners, planRotation, signingRoot } from '../model/keys/root-ca.ts'
 import { newUnlockKey } from '../model/keys/unlock-key.ts'
-import { listRigidNodes } from '../model/networks.ts'
 import { getDataPathAddr, hasNetworkDriver, lacksWireGuard, nameOfNode } from '../model/node.ts'
 import { formatNames } from '../model/routes/status.ts'
-import { refuseNewFeature } from '../model/spec-versions.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -123,16 +120,10 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
 function nextEncryption(view: View, { spec }: Cluster, wanted: ClusterSpec): boolean | undefined {
   const before = spec?.encryptsNetworks
   if (wanted.encryptsNetworks === undefined || wanted.encryptsNetworks === before) return before
-  const unsupported = refuseNewFeature(view, {
-    name: 'EncryptNetworks',
-    since: CHANGING_NETWORKS_SINCE,
-  })
-  if (unsupported !== undefined) throw unsupported
   if (!wanted.encryptsNetworks) return false
   const nodes = [...view.nodes.list()]
   const away = nodes.filter(({ status }) => status?.state !== 'ready')
   refuseEncryption(away, 'these nodes are not ready', 'start or remove them')
-  refuseEncryption(listRigidNodes(view), 'these nodes are too old', "run 'tsswarm upgrade'")
   requireWireGuard(nodes)
   return true
 }

@@ -14,7 +14,7 @@ import {
 } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { CLAIMS } from '../model/claims/table.ts'
-import { findNightlyBackup, getProduction, hasSafeguards } from '../model/production.ts'
+import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { listPasswordUsers } from '../model/volumes/backups.ts'
@@ -183,12 +183,12 @@ export function checkUnusedByBackups(view: View, secretName: string): void {
 
 /** Returns what keeps a user from removing the password of a volume that no service mounts. */
 export function findPasswordGuard(view: View, secretName: string): string | undefined {
-  const volumes = hasSafeguards(view) ? listPasswordUsers(view, secretName) : []
+  const volumes = listPasswordUsers(view, secretName)
   const name = volumes.find(({ nodeId, copies }) => nodeId !== '' || copies.length > 0)?.name
   return name && `first end them with 'tsswarm volume update ${name} --no-backup'`
 }
 
-/** With safeguards, throws if no backup of a volume could be read without the secret. */
+/** Throws if no backup of a volume could be read without the secret. */
 export function checkRemovablePassword(view: View, secretName: string): void {
   const guard = findPasswordGuard(view, secretName)
   if (guard !== undefined)
@@ -197,10 +197,10 @@ export function checkRemovablePassword(view: View, secretName: string): void {
     )
 }
 
-/** With safeguards, throws if a new value of the secret would stop the backups of the swarm. */
+/** Throws if a new value of the secret would stop the backups of the swarm. */
 export function checkReplaceablePassword(view: View, secretName: string): void {
   const nightly = findNightlyBackup(getProduction(view), 'swarm')?.destination?.passwordSecret
-  if (hasSafeguards(view) && nameKey(secretName) === nightly)
+  if (nameKey(secretName) === nightly)
     throw refusal(
       `secret '${secretName}' is the password of the swarm's backups, which the recovery file holds: to use another, create a new secret, and run 'tsswarm backup update --to NEW_REPOSITORY --password-secret NEW_SECRET'`,
     )

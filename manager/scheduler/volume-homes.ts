@@ -8,7 +8,6 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { CodedError, ReasonCode } from '../../rules/reasons/codes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { wantsFileSystem, wantsMirror } from '../../rules/volume-settings.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
 import { couldAllRunOn, couldRunOn } from '../model/room.ts'
@@ -70,7 +69,7 @@ export class VolumeHomes {
   /** Returns whether volumes may restrict this task, or another one with its spec. */
   concerns(task: Task): boolean {
     const mounts = listVolumeMounts(task)
-    if (mounts.length === 0 || !supportsVersion(this.#view, VOLUMES_SINCE)) return false
+    if (mounts.length === 0) return false
     if (mounts.some(({ isPerSlot }) => isPerSlot) || this.#writers.concerns(task)) return true
     const rule = this.#findRule(task)
     return rule.kind === 'wait' || !!rule.bound || rule.homeless.length + rule.external.length > 0

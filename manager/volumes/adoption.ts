@@ -87,7 +87,7 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
     },
     round,
   )
-  return withOutcome(withNewSeries(view, next, false), {
+  return withOutcome(withNewSeries(next, false), {
     ...emptyVolumeOutcome,
     id: newId(random),
     kind: 'adopt',

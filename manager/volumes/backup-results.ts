@@ -10,12 +10,10 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { EXPIRED_MAX, toExpiredId } from '../../rules/data/backup-retention.ts'
 import { CLAIMS } from '../model/claims/table.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
-import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
+import { withNewSeries } from '../model/volumes/backup-series.ts'
 import {
   getCheckEveryMs,
   getRetryPauseMs,
-  knowsRepositories,
   withOutdatedBackups,
   withOwedBackup,
 } from '../model/volumes/backups.ts'
@@ -35,7 +33,7 @@ const UNCARED = { allCheckedWallMs: 0, prune: undefined }
 
 /** `error` is empty if the backup has succeeded. */
 export function withBackupResult(
-  { view, wallMs }: Moment,
+  { wallMs }: Moment,
   volume: SwarmVolume,
   operation: VolumeOperation,
   error: string,
@@ -57,13 +55,13 @@ export function withBackupResult(
   const before = { ...backups, ...(isNew && UNCHECKED), ...(isMoved && UNCARED) }
   const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
   const isRepair = before.checkFailures > 0 && operation.cause === 'request'
-  const needsCheck = (isUnchecked || isRepair) && knowsBackupMarks(view, volume.nodeId)
+  const needsCheck = isUnchecked || isRepair
   const made = {
     succeededWallMs: operation.startedWallMs,
     snapshot: operation.snapshot,
     repository,
     owedWallMs: settlesDebt(operation, before) ? 0 : before.owedWallMs,
-    nodeId: knowsRepositories(view) ? operation.nodeId : '',
+    nodeId: operation.nodeId,
     expiredIds: expiredIds.slice(0, EXPIRED_MAX).map(toExpiredId),
     vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
@@ -90,7 +88,7 @@ export function withOthersAfter(
     ({ id, backups }) =>
       backups?.repository === repository && !ended.some((each) => each.id === id),
   )
-  return [...ended, ...others.map((volume) => withOwedBackup(view, volume, wallMs))]
+  return [...ended, ...others.map((volume) => withOwedBackup(volume, wallMs))]
 }
 
 /** A failed restore casts doubt on its source's backups, so their check is brought forward. */
@@ -107,7 +105,7 @@ export function withCheckAfter(
 }
 
 export function withCheckResult(
-  { view, wallMs }: Pick<Moment, 'view' | 'wallMs'>,
+  { wallMs }: Pick<Moment, 'view' | 'wallMs'>,
   volume: SwarmVolume,
   {
     state,
@@ -125,31 +123,28 @@ export function withCheckResult(
   const checkFailures = backups.checkFailures + 1
   const checkDueWallMs =
     wallMs + Math.min(getRetryPauseMs(checkFailures), getCheckEveryMs(settings?.backup), DAY_MS)
-  const found =
-    isInconclusive && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
-      ? { checkObstacle: error }
-      : { checkError: error, checkObstacle: '' }
+  const found = isInconclusive ? { checkObstacle: error } : { checkError: error, checkObstacle: '' }
   return { ...volume, backups: { ...backups, ...found, checkFailures, checkDueWallMs } }
 }
 
 /** Begins a series of backups if the operation of `before` has replaced data that a backup holds. */
 export function withSeriesAfter(
-  { view, wallMs }: Moment,
+  { wallMs }: Moment,
   before: SwarmVolume,
   after: SwarmVolume,
 ): SwarmVolume {
   const { operation, standbys, backups } = before
   if (operation?.kind === 'restore') {
     const restored = operation.checkpointVolumeId ? withOutdatedBackups(after) : after
-    const begun = withNewSeries(view, restored, !operation.facts?.isEmpty)
+    const begun = withNewSeries(restored, !operation.facts?.isEmpty)
     // Until the next backup, the newest one has the data that the user has replaced.
-    return operation.cause === 'request' ? withOwedBackup(view, begun, wallMs) : begun
+    return operation.cause === 'request' ? withOwedBackup(begun, wallMs) : begun
   }
   if (operation?.kind === 'import' && before.nodeId === '') return after
   if (operation?.kind === 'adopt' || operation?.kind === 'import') {
     const isContinued = operation.claim?.mode !== 'empty'
-    const begun = withNewSeries(view, withOutdatedBackups(after), isContinued)
-    return isContinued ? withOwedBackup(view, begun, wallMs) : begun
+    const begun = withNewSeries(withOutdatedBackups(after), isContinued)
+    return isContinued ? withOwedBackup(begun, wallMs) : begun
   }
   if (operation?.kind !== 'promote' || operation.usesMirror || !backups?.succeededWallMs)
     return after
@@ -158,10 +153,10 @@ export function withSeriesAfter(
   const isBehind =
     before.isRestoreDue || before.search !== undefined || takenWallMs < backups.succeededWallMs
   if (!isBehind) return after
-  const begun = withNewSeries(view, after, true)
+  const begun = withNewSeries(after, true)
   // The standby still has the writes that a rewind has given up, and no backup has them.
   const hasMissedRewind = before.checkpoints?.outcomes.some(
     ({ hasBegun, endedWallMs }) => hasBegun && endedWallMs > takenWallMs,
   )
-  return hasMissedRewind ? withOwedBackup(view, withOutdatedBackups(begun), wallMs) : begun
+  return hasMissedRewind ? withOwedBackup(withOutdatedBackups(begun), wallMs) : begun
 }

@@ -13,10 +13,8 @@ import {
   type SwarmVolume,
   type VolumeImport,
 } from '../../proto/gen/volumes.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
 import { matchesConstraints, parseConstraint } from '../model/constraint.ts'
 import { nameOfNode } from '../model/node.ts'
-import { refuseNewFeature } from '../model/spec-versions.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
 import { findNodeVolume, findVolume, listGroup } from '../model/volumes/homes.ts'
 import { listOtherServices } from '../model/volumes/moved-folders.ts'
@@ -42,7 +40,7 @@ export function beginImport(
 ): readonly SwarmVolume[] {
   const { view } = moment
   const { files = emptyImportedFiles } = request
-  checkRequest(view, request)
+  checkRequest(request)
   checkReplaced(view, volume, request)
   const findObstacle = (node: Node): string | undefined =>
     findNodeObstacle(view, withForm(view, volume, node, files.bytes), node, files.bytes)
@@ -59,11 +57,8 @@ export function beginImport(
   return beginOperation(moment, [{ ...formed, needsRestore: volume.nodeId === '' }], () => plan)
 }
 
-function checkRequest(view: View, request: VolumeImport): void {
+function checkRequest(request: VolumeImport): void {
   const { folder, fingerprint, replacesFolder } = request.files ?? emptyImportedFiles
-  const feature = { name: 'the import of a folder', since: SAFE_DEPLOYMENTS_SINCE }
-  const tooNew = refuseNewFeature(view, feature)
-  if (tooNew !== undefined) throw tooNew
   if (folder !== '' && request.nodeId === '') throw refusal('a folder needs its node')
   if (replacesFolder && folder === '') throw refusal('the import names no folder to replace')
   const isPlain = folder.startsWith('/') && !/\0|\/\.\.(?:\/|$)/.test(folder)
@@ -133,8 +128,6 @@ function findNodeObstacle(
   bytes: number,
 ): string | undefined {
   const name = nameOfNode(node)
-  if ((node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
-    return `${name} is too old for imports: upgrade it`
   if (getRoomOf(node) < bytes)
     return `the files need ${formatBytes(bytes)}, and ${name} has room for ${formatBytes(getRoomOf(node))}, because volumes leave 5 % of its disk, or at least 1 GiB, free: free some space there`
   return (

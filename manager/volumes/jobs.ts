@@ -22,7 +22,6 @@ import { findCheckTurnMs, hasReserved } from '../model/backups/queue.ts'
 import { chooseCare, withCareDone } from '../model/backups/shared-repository.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
-import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
 import {
   getStampWallMs,
@@ -36,7 +35,7 @@ import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { withLink } from '../model/volumes/mirror-link.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
-import { countsInodes, getAskedBytes } from '../model/volumes/size.ts'
+import { getAskedBytes } from '../model/volumes/size.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -234,7 +233,7 @@ function wishCare(round: Round, volume: SwarmVolume): readonly Wish[] {
   const { nodeId } = volume
   if (isPruneReady(round, volume)) return [{ nodeId, kind: 'prune', atMs: 0 }]
   const dueWallMs = findCheckWallMs(view, volume)
-  if (dueWallMs === undefined || !knowsBackupMarks(view, nodeId)) return []
+  if (dueWallMs === undefined) return []
   return [{ nodeId, kind: 'check', atMs: now + dueWallMs - wallMs }]
 }
 
@@ -339,16 +338,12 @@ function takeOperationReport(
       nextLinkId: report.hasSwapped ? job.id : '',
       // A standby may be older than the volume's last conversion.
       wantsBlockFile: job.kind === 'promote' ? report.hasBlockFile : operation.wantsBlockFile,
-      facts: knowsBackupMarks(view, job.nodeId) ? report.facts : undefined,
+      facts: report.facts,
     },
   }
 }
 
-function takeSuccess(
-  { view, now, wallMs }: Round,
-  volume: SwarmVolume,
-  job: VolumeJob,
-): SwarmVolume {
+function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob): SwarmVolume {
   const { nodeId, report = emptyVolumeReport } = job
   const askedBytes = getAskedBytes(volume)
   const without = (epochs: readonly (number | undefined)[]): readonly KeptCopy[] =>
@@ -387,8 +382,7 @@ function takeSuccess(
         untidyNodeIds: volume.untidyNodeIds.filter((id) => id !== nodeId),
       }
     case 'measure': {
-      const { usedBytes, capacityBytes } = report
-      const { usedInodes, capacityInodes } = countsInodes(view) ? report : emptyVolumeReport
+      const { usedBytes, capacityBytes, usedInodes, capacityInodes } = report
       const nextMs = now + MEASURE_MS
       const usage = {
         usedBytes,

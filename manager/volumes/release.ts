@@ -1,7 +1,6 @@
 /** Decides what must happen before a node removes its own volume of a name (`volume rm`). */
 import { refusal } from '../../lib/errors.ts'
 import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
-import { hasSafeguards } from '../model/production.ts'
 import { isPreviewVolume } from '../model/stack-settings/previews.ts'
 import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -37,5 +36,5 @@ function isKeptOn(view: View, volume: SwarmVolume, nodeId: string): boolean {
   // The node may have missed the answer to its first request.
   if (volume.nodeId !== nodeId)
     return untidyNodeIds.includes(nodeId) && listRemovedCopies(volume).at(-1)?.nodeId === nodeId
-  return hasSafeguards(view) && !claim && !settings?.perNode && !isPreviewVolume(view, name)
+  return !claim && !settings?.perNode && !isPreviewVolume(view, name)
 }

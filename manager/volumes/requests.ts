@@ -38,7 +38,7 @@ import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { describeSeal } from '../model/stack-settings/preview-data.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
-import { findMissingSecret, knowsRepositories } from '../model/volumes/backups.ts'
+import { findMissingSecret } from '../model/volumes/backups.ts'
 import {
   findListedCopy,
   hasHomeCopy,
@@ -300,7 +300,7 @@ function backUp(
     )
   const plan = planBackup(moment.view, volume, backup)
   if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
-  const startsAgain = request.startAgain && knowsRepositories(moment.view)
+  const startsAgain = request.startAgain
   return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request', startsAgain }))
 }
 
@@ -332,8 +332,6 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
       request.allowInconsistent ||
       (volume.name !== sourceName && findVolume(view, volume.name) === undefined),
   })
-  if (typeof terms === 'string')
-    throw refusal(`volume ${volume.name} cannot be restored: ${terms}`, 'failed-precondition')
   const labels = volume.labels.size === 0 ? (source?.labels ?? volume.labels) : volume.labels
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const

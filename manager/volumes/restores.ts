@@ -68,7 +68,6 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
   if (typeof target === 'string') return target
   const consent = { isAutomatic: true, allowsForeign: false, allowsLive: false }
   const terms = planRestoreTerms(view, volume, target.id, consent)
-  if (typeof terms === 'string') return terms
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id, terms } as const
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))

@@ -13,11 +13,9 @@ import { newError } from '../../rules/reasons/codes.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasPausedBackups } from '../model/backup-schedule.ts'
 import { findBackupTurnMs } from '../model/backups/queue.ts'
-import { hasSafeguards } from '../model/production.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
 import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
-import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import {
   findAttemptWallMs,
   findCommandTask,
@@ -26,12 +24,7 @@ import {
   isFirstBackupDue,
   withOwedBackup,
 } from '../model/volumes/backups.ts'
-import {
-  listUserTasks,
-  listVolumeTasks,
-  nameOfNodeId,
-  needsConversion,
-} from '../model/volumes/homes.ts'
+import { listUserTasks, listVolumeTasks, needsConversion } from '../model/volumes/homes.ts'
 import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
@@ -109,7 +102,7 @@ function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): Back
   if (!backup?.everyMs || nodeId === '') return { ...backups, scheduledWallMs: 0, owedWallMs: 0 }
   if (users.length === 0) {
     const isLast = backups.scheduledWallMs > 0 && !getBackupSchedule(view).isPaused
-    const owing = isLast ? withOwedBackup(view, volume, wallMs).backups : undefined
+    const owing = isLast ? withOwedBackup(volume, wallMs).backups : undefined
     return { ...(owing ?? backups), scheduledWallMs: 0 }
   }
   const { destination } = backup
@@ -118,7 +111,7 @@ function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): Back
   // Tasks that have come back are not stopped for the backup that was to follow their removal.
   const stillWallMs = backup.stop ? 0 : backups.owedWallMs
   // The last backup can be of a volume that was removed since.
-  const owedWallMs = backups.isOfOtherData && hasSafeguards(view) ? wallMs : stillWallMs
+  const owedWallMs = backups.isOfOtherData ? wallMs : stillWallMs
   const begun = { ...backups, destination, owedWallMs, scheduledWallMs: Math.max(wallMs, 1) }
   return isSame ? begun : { ...begun, failedWallMs: 0, error: '', failures: 0 }
 }
@@ -168,10 +161,7 @@ export function planBackup(
   if (obstacle !== undefined) return obstacle
   const plan = { kind: 'backup', nodeId, backup } as const
   const isUsed = listVolumeTasks(view, volume).some(isHolding)
-  const isUpgraded = knowsBackupMarks(view, nodeId)
-  if (backup.exclude.length > 0 && !isUpgraded)
-    return `${nameOfNodeId(view, nodeId)} cannot leave files out of a backup: upgrade it`
-  if (backup.stop) return { ...plan, stopsTasks: true, probes: isUpgraded }
+  if (backup.stop) return { ...plan, stopsTasks: true, probes: true }
   if (backup.command.length > 0 && isUsed)
     return findCommandTask(view, volume, backup) === undefined
       ? `no task that uses volume ${name} is running${backup.service && ` in service ${backup.service}`}, so the command cannot run`

@@ -14,7 +14,6 @@ import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isProduction } from '../model/production.ts'
@@ -131,8 +130,7 @@ function hasListedCopy(view: View, name: string): boolean {
 
 /** A new home reports its files late, and a second writer must not start meanwhile. */
 function findDatabase(view: View, { name, nodeId, database }: SwarmVolume): string {
-  const isStored = nodeId !== '' && supportsVersion(view, DATA_SAFETY_SINCE)
-  return (isStored && findReportedDatabase(view, name, nodeId)) || database
+  return (nodeId !== '' && findReportedDatabase(view, name, nodeId)) || database
 }
 
 /**

@@ -7,7 +7,6 @@
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { takesTurn } from '../model/backups/queue.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import { lacksMirror } from '../model/volumes/protection.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
@@ -66,7 +65,6 @@ export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile
 
 function listTouched(round: Round, index: MountIndex, copies: CopyIndex): Iterable<string> {
   const { view, changed } = round
-  if (!supportsVersion(view, VOLUMES_SINCE)) return []
   const isAll = changed.all || changed.ids.clusters.size > 0
   const keys = new Set(
     [index, copies].flatMap((each) => [...each.update(view, { ...changed, all: isAll })]),

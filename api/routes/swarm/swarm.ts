@@ -16,7 +16,7 @@ import { getKnownVersion, getVersion, isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
-import { GIVEN_VALUES_SINCE, listAsGiven } from '../../shape/as-given.ts'
+import { listAsGiven } from '../../shape/as-given.ts'
 import { swarmToJson } from '../../shape/objects.ts'
 import { OWN } from '../../shape/shape.ts'
 import {
@@ -101,7 +101,7 @@ async function updateSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
     checkMaySeeUnlockKey(ask)
   // tsswarm's own client sends the stored values back, so the given ones stay.
   const spec =
-    getKnownVersion(ask) === OWN || cluster.clusterVersion < GIVEN_VALUES_SINCE
+    getKnownVersion(ask) === OWN
       ? { ...asked, asGiven: (cluster.spec ?? asked).asGiven }
       : keepGiven(asked, ask.body)
   await api.backend.write({

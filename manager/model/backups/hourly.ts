@@ -10,8 +10,7 @@ import type { BackupRetention, BackupSettings } from '../../../proto/gen/specs.t
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { findNightlyBackup, getProduction, hasSafeguards } from '../production.ts'
-import { knowsBackupTimes } from '../volumes/backup-series.ts'
+import { findNightlyBackup, getProduction } from '../production.ts'
 import { hasOwnBackup } from '../volumes/backups.ts'
 
 /** The backups of a volume, and what the production settings have given to them. */
@@ -33,7 +32,7 @@ export function withGivenSchedule(
 ): GivenBackup {
   const { settings, given } = backup
   const nightly = findNightlyBackup(getProduction(view), 'volumes')
-  if (!hasSafeguards(view) || !nightly?.keep || !settings || !given) return backup
+  if (!nightly?.keep || !settings || !given) return backup
   const declared = volume.declared?.backup
   const last = volume.production?.given?.backup ?? nightly
   const isOurs =
@@ -57,8 +56,6 @@ export function withGivenSchedule(
   const isHourly =
     !settings.stop &&
     wantsFileSystem(volume.settings) &&
-    // An older home would lock the shared repository after each backup.
-    (volume.nodeId === '' || knowsBackupTimes(view, volume.nodeId)) &&
     (isOurPlace || last.everyMs === HOUR_MS) &&
     suitsHours(settings.keep)
   // The hour stays, so that a user who asks for a period of a day gets the night again.

@@ -16,7 +16,6 @@ import type { View } from '../../store/view.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
 import { listPinnedBackups } from '../checkpoints/points.ts'
 import type { Stamp } from '../task.ts'
-import { knowsBackupTimes } from '../volumes/backup-series.ts'
 import { getRetryPauseMs, hasOwnBackup } from '../volumes/backups.ts'
 import { ASK_MS, hasNodeTurn, hasReserved, isReserved, listTurns } from './queue.ts'
 import { listSharers } from './shared-repository.ts'
@@ -115,7 +114,6 @@ function mayPrune(view: View, volume: SwarmVolume): boolean {
   return (
     listOwnExpiredIds(volume).length > 0 &&
     hasOwnBackup(volume) &&
-    knowsBackupTimes(view, volume.nodeId) &&
     !getBackupSchedule(view).isPaused
   )
 }

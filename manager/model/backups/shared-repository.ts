@@ -11,7 +11,6 @@ import {
 } from '../../../proto/gen/volumes.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { knowsBackupTimes } from '../volumes/backup-series.ts'
 import { getCheckEveryMs, listPasswordUsers } from '../volumes/backups.ts'
 
 /** Returns what a new job of the volume does for its repository. */
@@ -23,7 +22,7 @@ export function chooseCare(
 ): RepositoryCare {
   const isRoutine =
     kind === 'check' || (kind === 'backup' && volume.operation?.cause === 'schedule')
-  if (!isRoutine || !knowsBackupTimes(view, volume.nodeId)) return 'as-needed'
+  if (!isRoutine) return 'as-needed'
   const sharers = listSharers(view, volume)
   if (kind === 'backup') return sharers.every(({ id }) => id === volume.id) ? 'as-needed' : 'none'
   const everyMs = getCheckEveryMs(volume.settings?.backup)

@@ -3,7 +3,7 @@ import { MINUTE_MS } from '../../../lib/clock.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
 import type { View } from '../../store/view.ts'
-import { hasSafeguards } from '../production.ts'
+import { isProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
 import { nameOfNodeId } from '../volumes/homes.ts'
 import { formatReach } from '../volumes/outlook.ts'
@@ -78,11 +78,11 @@ export function listCheckpointProblems(
 
 function findLack(view: View, volume: SwarmVolume): string {
   const { name, nodeId, settings, hasBlockFile } = volume
-  if (!hasSafeguards(view)) return 'the swarm has no production settings of this version'
+  if (!isProduction(view)) return 'the production settings are off'
   if (isPreviewVolume(view, name)) return 'it belongs to a preview'
   if (settings?.checkpoints === false) return 'they are turned off'
   if (!hasBlockFile) return 'it has no mirror'
   if (!keepsCheckpoints(view, nodeId))
-    return `${nameOfNodeId(view, nodeId)} is not upgraded, or has neither x64 nor arm64`
+    return `${nameOfNodeId(view, nodeId)} has neither x64 nor arm64`
   return `the last one has failed (${stateOf(volume).error})`
 }

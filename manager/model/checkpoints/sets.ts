@@ -8,7 +8,7 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getSetKey } from '../../../rules/data/checkpoints.ts'
 import type { View } from '../../store/view.ts'
-import { hasSafeguards } from '../production.ts'
+import { isProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
 import { findStackName } from '../stacks.ts'
 import { isInDoubt, isSetBack } from '../volumes/copies.ts'
@@ -80,7 +80,7 @@ export function isAwaited({ checkpoints }: SwarmVolume): boolean {
 /** Returns the volumes that still need a checkpoint before this run of a scheduled job. */
 export function listUncovered(view: View, task: Task): readonly SwarmVolume[] {
   const isFirstAttempt = task.scheduled && task.desiredState === 'ready' && task.replaces === ''
-  const service = isFirstAttempt && hasSafeguards(view) && view.services.get(task.serviceId)
+  const service = isFirstAttempt && isProduction(view) && view.services.get(task.serviceId)
   return (service ? listReachable(view, service) : []).filter((volume) => {
     const { coveredMs } = stateOf(volume)
     const pauseMs = coveredMs > 0 && stopsForPoints(view, volume) ? STOP_PAUSE_MS : 0
@@ -100,6 +100,6 @@ function canSnapshot({ hasBlockFile, hasSnapshots }: SwarmVolume): boolean {
 function isGuarded(view: View, { name, nodeId, isForgotten, settings }: SwarmVolume): boolean {
   const isOff = settings?.checkpoints === false || settings?.perNode === true
   return (
-    hasSafeguards(view) && nodeId !== '' && !isForgotten && !isOff && !isPreviewVolume(view, name)
+    isProduction(view) && nodeId !== '' && !isForgotten && !isOff && !isPreviewVolume(view, name)
   )
 }

@@ -15,8 +15,7 @@ import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { CLAIMS } from '../claims/table.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
-import { findNightlyBackup, getProduction, hasSafeguards } from '../production.ts'
+import { findNightlyBackup, getProduction } from '../production.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
 import { getNextBackupMs } from './backup-times.ts'
@@ -75,10 +74,10 @@ export function isFirstBackupDue(volume: Scheduled): boolean {
   return findDueWallMs(volume) === (owedWallMs || scheduledWallMs)
 }
 
-/** With safeguards, makes a backup due now, beside the schedule. */
-export function withOwedBackup(view: View, volume: SwarmVolume, wallMs: number): SwarmVolume {
+/** Makes a backup due now, beside the schedule. */
+export function withOwedBackup(volume: SwarmVolume, wallMs: number): SwarmVolume {
   const { settings, backups = emptyBackupStatus } = volume
-  if (!hasSafeguards(view) || !settings?.backup?.everyMs) return volume
+  if (!settings?.backup?.everyMs) return volume
   return { ...volume, backups: { ...backups, owedWallMs: Math.max(wallMs, 1) } }
 }
 
@@ -206,11 +205,6 @@ export function getCreatingJob(operation: VolumeOperation | undefined): VolumeJo
   return operation?.probes ? 'probe' : 'backup'
 }
 
-/** Returns whether all managers can store that a user lets a destination start again. */
-export function knowsRepositories(view: View): boolean {
-  return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
-}
-
 /**
  * Returns whether the volume's backup under way must not create its repository. A share that is gone
  * leaves an empty folder behind, and a new repository there would hide that.
@@ -218,7 +212,7 @@ export function knowsRepositories(view: View): boolean {
 export function expectsRepository(view: View, volume: SwarmVolume): boolean {
   const { operation, nodeId } = volume
   const destination = operation?.backup?.destination
-  if (destination === undefined || operation?.startsAgain || !knowsRepositories(view)) return false
+  if (destination === undefined || operation?.startsAgain) return false
   const { repository, passwordSecret } = destination
   const isServer = findRepositoryKind(repository) !== 'folder'
   // A folder on a node's disk says nothing about other nodes. Older versions reported no place.

@@ -5,7 +5,6 @@
 import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
 import { emptyKeptCopy, type KeptCopy, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
 import { isHomeLost, isNodeUp } from './homes.ts'
 
 /** Returns a copy that only a user deletes. */
@@ -16,7 +15,7 @@ export function newDivergedCopy(nodeId: string, epoch: number, sinceWallMs: numb
 /** Returns whether the node and all managers know shortened fences, moments and handovers. */
 export function isUpToDate(view: View, nodeId: string): boolean {
   const support = view.nodes.get(nodeId)?.description?.volumeSupport
-  return support?.listsCopies === true && supportsVersion(view, DATA_SAFETY_SINCE)
+  return support?.listsCopies === true
 }
 
 export function listsAllCopies(node: Node | undefined): boolean {

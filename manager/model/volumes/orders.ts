@@ -25,7 +25,6 @@ import { listCheckpointOrders, listReaders } from '../checkpoints/orders.ts'
 import { listPinnedBackups } from '../checkpoints/points.ts'
 import { isRewinding } from '../checkpoints/rewinding.ts'
 import { CLAIMS } from '../claims/table.ts'
-import { STEADY_LINKS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { isSealed } from '../stack-settings/preview-data.ts'
@@ -34,7 +33,7 @@ import { expectsRepository, findCommandTask, getClaimedAccess } from './backups.
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
-import { countsInodes, getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
+import { getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
 
 /** A node repeats copies together only if they have the same interval. */
 const GROUP_INTERVAL_MS = 5_000
@@ -132,7 +131,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume) && !isRewinding(volume),
-    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listLinkJobs(view, volume)],
+    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listLinkJobs(volume)],
   }))
   return {
     id,
@@ -159,14 +158,14 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     isCutOff: operation?.kind === 'promote' && operation.usesMirror && isClosed(volume),
     isInDoubt: volume.hasBlockFile && isInDoubt(volume),
     growingBytes: getGrowingBytes(volume),
-    watchesInodes: volume.hasBlockFile && countsInodes(view),
+    watchesInodes: volume.hasBlockFile,
   }
 }
 
 function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
   const { id: volumeId, name, mirror } = volume
   const source = toSource(view, volume)
-  const steady = isSteady(view, volume) ? source : undefined
+  const steady = isSteady(volume) ? source : undefined
   const growth =
     steady && isGrowing(volume) ? { source, ports: CLAIMS.mirrorPorts(view) } : undefined
   const scrub = growth ? undefined : steady
@@ -176,18 +175,18 @@ function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
 
 /** A host that shuts down cannot be a mirror. It catches up when it is back. */
 function maySwap(view: View, { nodeId }: SwarmVolume): boolean {
-  return supportsVersion(view, STEADY_LINKS_SINCE) && !isShuttingDown(view, nodeId)
+  return !isShuttingDown(view, nodeId)
 }
 
 /** Returns whether the mirror may read its home, to grow with it or to compare their blocks. */
-function isSteady(view: View, volume: SwarmVolume): boolean {
+function isSteady(volume: SwarmVolume): boolean {
   const isQuiet = (volume.operation?.kind ?? 'backup') === 'backup'
-  return supportsVersion(view, STEADY_LINKS_SINCE) && hasCompleteMirror(volume) && isQuiet
+  return hasCompleteMirror(volume) && isQuiet
 }
 
-function listLinkJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
+function listLinkJobs(volume: SwarmVolume): readonly VolumeJob[] {
   const { nodeId = '', link } = volume.mirror ?? {}
-  if (link === undefined || !isSteady(view, volume)) return []
+  if (link === undefined || !isSteady(volume)) return []
   return [{ ...emptyVolumeJob, id: link.id, nodeId, kind: 'copy' }]
 }
 
@@ -277,7 +276,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         ...order,
         access,
         owner: getNewBackupOwner(view, volume),
-        keep: findRetention(view, volume),
+        keep: findRetention(volume),
         keepBackupIds: listPinnedBackups(volume),
         isRequested: operation?.cause === 'request',
         isAwaited: volume.checkpoints?.round?.step === 'backup',

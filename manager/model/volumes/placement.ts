@@ -8,7 +8,6 @@ import { driverOf } from '../../../rules/volume-options.ts'
 import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { describeRewinding, isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findSealWait, isSealAtWork } from '../stack-settings/preview-data.ts'
 import { isJobTask } from '../task.ts'
@@ -163,7 +162,7 @@ export function isShared(view: View, name: string, homeId: string): boolean {
 /** The control loop may not have stored a volume yet that the task's service gives a home. */
 function findUnknown(view: View, task: Task): string | undefined {
   const service = view.services.get(task.serviceId)
-  if (service === undefined || !supportsVersion(view, VOLUMES_SINCE)) return undefined
+  if (service === undefined) return undefined
   const unknown = listVolumeMounts(mounterOf(service, task.slot)).find(
     (mount) =>
       mount.isMovable &&

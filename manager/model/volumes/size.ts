@@ -4,7 +4,6 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getGrowthBytes, isFilling, lacksInodes } from '../../../rules/data/growth.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 
 /** A file system is somewhat smaller than its file. */
 const GROWN_RATIO = 0.9
@@ -26,14 +25,9 @@ export function isGrowing(volume: SwarmVolume): boolean {
   return usage?.askedBytes !== getAskedBytes(volume) && jobs.some(({ kind }) => kind === 'measure')
 }
 
-/** A node of an older version reports no room, and finds out when it tries. */
+/** A node that has reported no room finds out when it tries. */
 export function getRoomOf(node: Node | undefined): number {
   return node?.description?.volumeSupport?.roomBytes ?? Number.POSITIVE_INFINITY
-}
-
-/** Returns whether the managers can store how many inodes a volume has. */
-export function countsInodes(view: View): boolean {
-  return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
 }
 
 /** Returns whether the last measurement has found the present size. */

@@ -1,6 +1,6 @@
 /**
  * Finds the volumes whose data a deployment would take from a service, as a mistyped name does
- * (docs/stack-data.md). With the safeguards, the user must confirm each of them.
+ * (docs/stack-data.md). The user must confirm each of them.
  */
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
@@ -8,7 +8,6 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import { formatSwaps } from '../../../rules/stack/plan-faults.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
-import { hasSafeguards } from '../production.ts'
 import { findPreview, listServiceMounts } from '../stack-settings/previews.ts'
 import { findStackName, listStackServices, listTombstones } from '../stacks.ts'
 import { findDeclaration, findNodeVolume, findVolume, listUserServices } from './homes.ts'
@@ -33,7 +32,7 @@ export function swapToJson({ volume, text }: Swap): { Volume: string; Message: s
 }
 
 export function listSwaps({ before, after }: Views, stack: string): readonly Swap[] {
-  if (!hasSafeguards(before) || findPreview(after, stack) !== undefined) return []
+  if (findPreview(after, stack) !== undefined) return []
   const [was, is] = [listUses(before, stack), listUses(after, stack)]
   const [formerNames, names] = [was, is].map((uses) => new Set(uses.map(({ name }) => name)))
   const byService = Map.groupBy(is, ({ service }) => service.id)
@@ -96,7 +95,7 @@ function listSwappedParts(before: View, stack: string, uses: readonly Use[]): re
  * Returns the volumes that a stack does not mount again when it returns with a new one. After `stack
  * rm`, no service shows which volume a mistyped or renamed one replaces.
  */
-export function listAbandoned({ before, after }: Views, stack: string): readonly string[] {
+function listAbandoned({ before, after }: Views, stack: string): readonly string[] {
   if (listStackServices(before, stack).length > 0) return []
   const own = [...before.volumes.list()].filter(
     ({ labels, nodeId, isForgotten }) =>

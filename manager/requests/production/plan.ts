@@ -7,7 +7,6 @@ import { emptyProduction, type ProductionUpdate } from '../../../proto/gen/produ
 import { type BackupSettings, emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
 import { checkBackupSettings, findRepositoryKind } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../../model/backup-schedule.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../../model/cluster-version.ts'
 import { findNightlyBackup, getProduction } from '../../model/production.ts'
 import { listVersions } from '../../model/references.ts'
 import { checkTimezone } from '../../model/schedules/cron.ts'
@@ -44,7 +43,7 @@ export function planProduction(
     id: kept.id || newId(context.random).slice(0, ID_LENGTH),
     backupTo: request.backupTo === '' ? kept.backupTo : trimPlace(request.backupTo),
     timezone: request.timezone || kept.timezone,
-    statedVersion: cluster.clusterVersion >= SAFE_DEPLOYMENTS_SINCE ? cluster.clusterVersion : 0,
+    statedVersion: 0,
   }
   const [volumes, swarm] = (['volumes', 'swarm'] as const).map((subject) =>
     findNightlyBackup(production, subject),
