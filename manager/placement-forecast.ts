@@ -11,7 +11,6 @@ import { isWanted } from '../proto/task-state.ts'
 import { wantsMirror } from '../rules/volume-settings.ts'
 import { ControlLoops } from './control-loops.ts'
 import { newLoops } from './handlers.ts'
-import { supportsVersion, VOLUMES_SINCE } from './model/cluster-version.ts'
 import { newDirtyTest } from './model/outdated-task.ts'
 import { isWaiting } from './model/start-order.ts'
 import { isOfOldIteration } from './model/task.ts'
@@ -72,7 +71,6 @@ function addMirrors(draft: Draft): void {
  * is cheap enough for the reply to every deployment.
  */
 export function forecastVolumes(view: View, services: readonly Service[]): View {
-  if (!supportsVersion(view, VOLUMES_SINCE)) return view
   const index = new MountIndex()
   const none = new Set<string>()
   const ids = new Set(services.map(({ id }) => id))

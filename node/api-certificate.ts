@@ -12,7 +12,6 @@ import type { Log } from '../lib/log.ts'
 
 const CHECK_MS = 1_000
 const LIFETIME_MS = 90 * DAY_MS
-const ACCESS_VERSION = 3
 
 export type CertificateOptions = Issuer & {
   /** Additional host names and addresses for the certificate, besides the host's own. */
@@ -33,7 +32,7 @@ export function watchCertificate(
     const { isManager, addr } = backend.local()
     if (!isManager) return
     const view = await backend.read('stale')
-    if (([...view.clusters.list()][0]?.clusterVersion ?? 0) < ACCESS_VERSION) return
+    if (view.clusters.size === 0) return
     const nowMs = wallMs()
     const ca = [...view.apiCas.list()][0] ?? (await getApiCa(issuer))
     const purpose = [ca.certificatePem, addr, Math.floor(nowMs / DAY_MS)].join()

@@ -53,7 +53,7 @@ ${body}}
  * Formats an nftables chain with the given rules, and two base chains that jump to it from the same
  * hook.
  *
- * The second base chain is a safeguard that runs after the first. A packet can slip past the first
+ * The second base chain is a backstop that runs after the first. A packet can slip past the first
  * base chain at the moment when the table is replaced. The second one then applies the new rules to
  * that packet.
  */

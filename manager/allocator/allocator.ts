@@ -21,7 +21,6 @@ import type {
 } from '../../proto/gen/objects.ts'
 import { awaitsAddresses, isWanted } from '../../proto/task-state.ts'
 import { type CodedError, newError } from '../../rules/reasons/codes.ts'
-import { CHANGING_NETWORKS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findKeysDueMs, rotateKeys } from '../model/keys/network-keys.ts'
 import {
   findAttachable,
@@ -284,7 +283,6 @@ function allocateTask(work: Work, id: string): readonly Change[] {
 
 /** Takes the addresses from the tasks that the scheduler has refused, because they may never run. */
 function takeBack({ view, changed }: Round, isNew: boolean): readonly Change[] {
-  if (!supportsVersion(view, CHANGING_NETWORKS_SINCE)) return []
   const changes: Change[] = []
   const look = (task: Task | undefined): void => {
     if (!task?.status?.error || !holdsAddressesUnplaced(task)) return

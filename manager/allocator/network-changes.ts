@@ -1,14 +1,12 @@
 /**
  * Changes the networks that are in use: it encrypts them when the swarm's setting says so, lowers
- * their MTU for a node with a smaller link, and gives a full ingress network another subnet. Nothing
- * changes while a node is too old to follow.
+ * their MTU for a node with a smaller link, and gives a full ingress network another subnet.
  */
 
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import { emptyNetworkSpec } from '../../proto/gen/specs.ts'
 import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
-import { CHANGING_NETWORKS_SINCE, supportsVersion } from '../model/cluster-version.ts'
-import { getFixedMtu, listRigidNodes, listUndecidedNetworks } from '../model/networks.ts'
+import { getFixedMtu, listUndecidedNetworks } from '../model/networks.ts'
 import { LINK_MTU } from '../model/node.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
@@ -23,7 +21,7 @@ export function adaptNetworks(
   { isAll, isIngressFull }: { readonly isAll: boolean; readonly isIngressFull: boolean },
 ): readonly Change[] {
   const isDue = isAll || isIngressFull || changed.ids.nodes.size + changed.ids.clusters.size > 0
-  if (!isDue || !supportsVersion(view, CHANGING_NETWORKS_SINCE)) return []
+  if (!isDue) return []
   const [cluster] = view.clusters.list()
   const nodes = [...view.nodes.list()]
   const narrow = nodes.filter(
@@ -32,7 +30,7 @@ export function adaptNetworks(
   )
   const plain = cluster?.spec?.encryptsNetworks ? listUndecidedNetworks(view) : []
   const isNeeded = isIngressFull || narrow.length + plain.length > 0
-  if (!isNeeded || listRigidNodes(view).length > 0) return []
+  if (!isNeeded) return []
   const around = { cluster, nodes, networks: [...view.networks.list()], random, now }
   // One node of each size stands for all others.
   const sizes = [...new Map(narrow.map((node) => [node.description?.dataPathMtu, node])).values()]

@@ -11,7 +11,6 @@ import {
   type IssuedCertificate,
 } from '../../proto/gen/routes.ts'
 import { isLocalHost } from '../../rules/routes/route.ts'
-import { ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findAccount, getAcmeChangedMs, getAcmeSpec, getNextOrderMs } from '../model/routes/acme.ts'
 import {
   getOrderedName,
@@ -48,7 +47,6 @@ type Plan = Pick<Work, 'dueMs' | 'begin'> & { readonly key?: string }
 
 /** Lists the next work for every host and for every certificate that no route needs. */
 export function listWork(view: View, wallMs: number): readonly Work[] {
-  if (!supportsVersion(view, ROUTES_SINCE)) return []
   const findCertificate = newCertificateFinder(view)
   const demand = findDemand(view, wallMs)
   const hosts = [...listCertifiedHosts(view), ...(demand?.admitted ?? [])]

@@ -3,7 +3,6 @@
 import { emptyNodeStatus, type Instant, type Node } from '../../proto/gen/objects.ts'
 import { type CodedMessage, hasReason, newMessage } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from './cluster-version.ts'
 import { withNodeStatus } from './node.ts'
 
 type Absence = 'silent' | 'left' | 'shutDown' | 'notReturned' | 'awaited' | 'restored'
@@ -22,21 +21,17 @@ export const ABSENCES: Readonly<Record<Absence, CodedMessage>> = {
   restored: newMessage('the swarm was restored from a backup', ['restored']),
 }
 
-type Moment = { readonly view: View; readonly now: number; readonly wallMs: number }
+type Moment = { readonly view?: View; readonly now: number; readonly wallMs: number }
 
 /** Marks a node as down. It has certainly had no contact in the last `silentMs`. */
 export function toDownNode(moment: Moment, node: Node, why: CodedMessage, silentMs = 0): Node {
   const status = { ...emptyNodeStatus, ...node.status, state: 'down', ...why } as const
-  const down = {
-    ...withNodeStatus(node, status, moment.now),
-    returnUntilMs: 0,
-    endedHello: undefined,
-  }
-  if (!supportsVersion(moment.view, DATA_SAFETY_SINCE)) return down
   // The announcement of a return has extended the fences to that time.
   const offsetMs = Math.ceil(Math.max(-silentMs, node.returnUntilMs - moment.now))
   return {
-    ...down,
+    ...withNodeStatus(node, status, moment.now),
+    returnUntilMs: 0,
+    endedHello: undefined,
     lastContact: node.status?.state === 'down' ? node.lastContact : shift(moment, offsetMs),
     isAbsencePlanned: hasReason(why, 'shut-down') || hasReason(why, 'not-returned'),
   }

@@ -7,10 +7,8 @@
 
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
-import { isClosedNetwork } from '../../rules/data/closed-network.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
 import { findIpamPlugin } from '../../rules/plugins/drivers.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 import { type Constraint, matchesConstraints } from './constraint.ts'
 import { isNodeAllocated } from './networks.ts'
 import { getNetworkMtu, hasNetworkDriver, hasPlugin, matchesPlatform } from './node.ts'
@@ -21,8 +19,6 @@ export type NetworkDemand = {
   readonly isEncrypted: boolean
   /** The MTU that the node must support, in bytes. 0 means any MTU. */
   readonly mtu: number
-  /** Whether the node must know the networks of previews with data. */
-  readonly isClosed?: boolean
 }
 
 export type Demands = {
@@ -34,15 +30,12 @@ export type Demands = {
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]
   readonly volumePlugins: readonly string[]
-  readonly mountsImageFiles: boolean
 }
 
 export type UnmetDemand =
   | 'constraints'
   | 'network'
   | 'volume-plugin'
-  | 'version'
-  | 'closed-network'
   | 'encryption'
   | 'mtu'
   | 'platform'
@@ -60,8 +53,7 @@ export function listNetworkDemands(networks: readonly Network[]): readonly Netwo
       ? { driver, isEncrypted: false, mtu: 0, ...(ipam && { ipamPlugin: ipam.name }) }
       : { driver, isEncrypted: isEncrypted(network), mtu: network.mtu }
     const key = `${driver}/${demand.isEncrypted}/${demand.mtu}/${ipam?.name}`
-    if (isClosedNetwork(network)) demands.set(`${key}/closed`, { ...demand, isClosed: true })
-    else demands.set(key, demand)
+    demands.set(key, demand)
   }
   if (demands.size < 2) return [...demands.values()]
   return [...demands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, demand]) => demand)
@@ -72,9 +64,7 @@ export function listNetworkDemands(networks: readonly Network[]): readonly Netwo
  */
 export function findUnmetDemand(wanted: Demands, node: Node): UnmetDemand | undefined {
   if (!matchesConstraints(wanted.constraints, node)) return 'constraints'
-  for (const { driver, ipamPlugin, isEncrypted: isSecret, mtu, isClosed } of wanted.networks) {
-    if (isClosed && (node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
-      return 'closed-network'
+  for (const { driver, ipamPlugin, isEncrypted: isSecret, mtu } of wanted.networks) {
     if (!hasNetworkDriver(node, driver)) return 'network'
     if (ipamPlugin !== undefined && !hasPlugin(node, 'IPAM', ipamPlugin)) return 'network'
     if (isSecret && !hasNetworkDriver(node, 'wireguard')) return 'encryption'
@@ -82,8 +72,6 @@ export function findUnmetDemand(wanted: Demands, node: Node): UnmetDemand | unde
   }
   for (const driver of wanted.volumePlugins)
     if (!hasPlugin(node, 'Volume', driver)) return 'volume-plugin'
-  if (wanted.mountsImageFiles && (node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
-    return 'version'
   if (wanted.platforms.length === 0) return undefined
   return wanted.platforms.some((each) => matchesPlatform(node, each)) ? undefined : 'platform'
 }

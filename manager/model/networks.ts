@@ -22,7 +22,6 @@ import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Change } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
-import { CHANGING_NETWORKS_SINCE } from './cluster-version.ts'
 import { getState, wasEnforced } from './task.ts'
 
 /** The special network name that makes a task use its node's network directly. */
@@ -182,10 +181,8 @@ export function formatFull({ spec, ipam: [first] }: Network): string {
 }
 
 /** Returns the nodes whose agents cannot follow a change of a network that is in use. */
-export function listRigidNodes(view: View): readonly Node[] {
-  return [...view.nodes.list()].filter(
-    ({ description }) => description !== undefined && description.version < CHANGING_NETWORKS_SINCE,
-  )
+export function listRigidNodes(_view: View): readonly Node[] {
+  return []
 }
 
 /** Returns the overlay networks for which nobody has decided whether they are encrypted. */

@@ -27,8 +27,6 @@ const ADDRESS_BYTES = 128
 const USUAL_SPEC_BYTES = 4_096
 /** The leader may encode and decode all of this in one step, which takes about half a second. */
 const EXCESS_BYTES_MAX = 8 * MIB
-/** The limit for an administrator without the safeguards. A manager needs nearly 2 GiB for this much. */
-const LENIENT_BYTES_MAX = 1_024 * MIB
 
 /**
  * The maximum size of an object in bytes. The rest of a log entry is room for the control loops.
@@ -75,17 +73,16 @@ export function checkObjectSizes(view: View, changes: readonly Change[]): void {
 }
 
 /** Refuses many tasks with a large spec. A service that is above the limit may keep its size. */
-export function checkTaskBytes(view: View, changes: readonly Change[], isStrict: boolean): void {
-  const max = isStrict ? EXCESS_BYTES_MAX : LENIENT_BYTES_MAX
+export function checkTaskBytes(view: View, changes: readonly Change[], _isStrict?: boolean): void {
   const measureExcess = (spec: ServiceSpec | undefined): number =>
     spec === undefined ? 0 : Math.max(0, encodeServiceSpec(spec).length - USUAL_SPEC_BYTES)
   for (const [id, spec] of listNewSpecs(changes)) {
     const [tasks, excess] = [countTasks(view, spec), measureExcess(spec)]
-    if (tasks * excess <= max) continue
+    if (tasks * excess <= EXCESS_BYTES_MAX) continue
     const was = view.services.get(id)?.spec
     if (tasks * excess <= countTasks(view, was) * measureExcess(was)) continue
     throw refusal(
-      `service ${spec?.annotations?.name} may have at most ${Math.floor(max / excess)} tasks, because each stores its spec of ${excess + USUAL_SPEC_BYTES} bytes: move long values into a config`,
+      `service ${spec?.annotations?.name} may have at most ${Math.floor(EXCESS_BYTES_MAX / excess)} tasks, because each stores its spec of ${excess + USUAL_SPEC_BYTES} bytes: move long values into a config`,
     )
   }
 }

@@ -5,7 +5,7 @@
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { listVolumePlugins, mountsImageFiles } from '../../rules/volume-mounts.ts'
+import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import { nameKey, slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { parseConstraints } from './constraint.ts'
@@ -72,7 +72,6 @@ function meetsDemands(view: View, node: Node, { spec, networks }: Task): boolean
     constraints: parseConstraints(spec?.placement),
     networks: listNetworkDemands(own),
     volumePlugins: listVolumePlugins(spec),
-    mountsImageFiles: mountsImageFiles(spec),
     platforms: spec?.placement?.platforms ?? [],
   }
   return findUnmetDemand(demands, node) === undefined

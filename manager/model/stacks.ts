@@ -12,7 +12,6 @@ import { BUILD_LABEL } from '../../rules/stack/mapping.ts'
 import type { Change } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from './cluster-version.ts'
 
 export function findStackName({ spec }: Pick<Service, 'spec'>): string | undefined {
   return spec?.annotations?.labels.get(STACK_LABEL)
@@ -78,7 +77,7 @@ export function endRevisions(view: View, name: string): readonly Change[] {
         specAuthors: [],
         history: [],
         files: [],
-        lastSubpaths: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? listSubpaths(newest) : [],
+        lastSubpaths: listSubpaths(newest),
       },
     },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),

@@ -8,7 +8,7 @@ import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { findDetail } from '../../rules/reasons/codes.ts'
-import { isNodeAllocated, listRigidNodes, listUndecidedNetworks } from '../model/networks.ts'
+import { isNodeAllocated, listUndecidedNetworks } from '../model/networks.ts'
 import { getDataPathAddr, hasNetworkDriver, lacksWireGuard } from '../model/node.ts'
 import { formatNames } from '../model/routes/status.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../model/site-overlaps.ts'
@@ -95,7 +95,6 @@ function findShortages(view: View): readonly Problem[] {
     if (!waiting.has(name)) return []
     const isIngress = network.spec?.ingress === true
     const flags = isIngress ? '--ingress --subnet' : '--subnet'
-    const old = isIngress ? listRigidNodes(view) : []
     return [
       {
         key: `addresses ${network.id}`,
@@ -104,10 +103,7 @@ function findShortages(view: View): readonly Problem[] {
         subject: { kind: 'network', id: network.id, name, labels },
         title: `network ${name} is short of addresses`,
         cause: `new tasks wait for an address in ${network.ipam.map(({ subnet }) => subnet).join(', ')}`,
-        fix:
-          old.length > 0
-            ? `it grows by itself once you upgrade ${formatNodes(old)}`
-            : `scale a service down; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`,
+        fix: `scale a service down; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`,
         delayMs: SHORTAGE_DELAY_MS,
       },
     ]

@@ -20,9 +20,6 @@ const SILENT_DELAY_MS = 15_000
 /** The node has already seen several full-size packets fail while smaller ones passed. */
 const NARROW_DELAY_MS = 8_000
 
-/** The first cluster version in which nodes report their health. */
-const REPORTS_SINCE = 4
-
 type Reporter = { readonly node: Node; readonly host: Host }
 type LostLink = Link & LostPath
 
@@ -32,12 +29,10 @@ export function findOverlayProblems({ view, reports }: Facts): readonly Problem[
     return node?.status?.state === 'ready' ? [{ node, host }] : []
   })
   if (reporters.length === 0) return []
-  // Only a node that is known to be alive can be blamed for its network. Older nodes do not report.
-  const isAlive = ({ id, description }: Node): boolean =>
-    reports?.hosts.get(id)?.isAlive ?? (description?.version ?? 0) < REPORTS_SINCE
+  // Only a node that is known to be alive can be blamed for its network.
   const reachable = new Map(
     [...view.nodes.list()]
-      .filter((node) => node.status?.state === 'ready' && isAlive(node))
+      .filter((node) => node.status?.state === 'ready' && reports?.hosts.get(node.id)?.isAlive)
       .map((node) => [getDataPathAddr(node), node]),
   )
   const links = reporters.flatMap(({ node: from, host }) =>

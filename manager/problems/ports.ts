@@ -42,7 +42,7 @@ export function findPortProblems({ view }: Facts): readonly Problem[] {
   })
 }
 
-/** Only a service from before the safeguards, or from a swarm without them, can have such a port. */
+/** A request for such a port is refused, but a stored service keeps the port that it has. */
 export function findMirrorPortProblems({ view }: Facts): readonly Problem[] {
   const rivals = [...listMirrorRivals(view)]
   if (rivals.length === 0 || ![...view.volumes.list()].some(({ mirror }) => mirror)) return []

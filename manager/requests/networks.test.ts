@@ -18,7 +18,6 @@ import {
 } from '../../proto/gen/specs.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
 import { cluster, network, node, type Part, service, storeWith, task } from '../../test/build.ts'
-import { NETWORK_PLUGINS_SINCE } from '../model/cluster-version.ts'
 import { findUnmetDemand, listNetworkDemands } from '../model/demands.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import { handleNetworkCreate, handleNetworkRemove, handleNetworkRotateKeys } from './networks.ts'
@@ -241,10 +240,9 @@ const FABRIC = { ...emptyNetworkSpec, annotations: site.annotations, driver: 'fa
 const nodeWith = (...types: readonly string[]) =>
   node({ id: 'h1', description: { plugins: types.map((type) => ({ type, name: 'fabric' })) } })
 
-test.each<[string, Partial<NetworkSpec>, number?]>([
+test.each<[string, Partial<NetworkSpec>]>([
   ['network plugin "other" not found on any node', { driver: 'other' }],
   ['"../fabric" is no name of a plugin', { ipamDriver: '../fabric' }],
-  ['a network plugin needs cluster version', {}, NETWORK_PLUGINS_SINCE - 1],
   ['cannot be internal', { internal: true }],
   ['cannot be the ingress network', { ingress: true }],
   ['one IPv4 subnet, and no IPv6', { ipv6: true }],
@@ -252,8 +250,8 @@ test.each<[string, Partial<NetworkSpec>, number?]>([
   ['only an IPAM plugin takes options', { ipamOptions: new Map([['a', 'b']]) }],
   ['an overlay network cannot use "fabric"', { driver: 'overlay', ipamDriver: 'fabric' }],
   ['"null" needs a network plugin', { driver: 'macvlan', ipamDriver: 'null' }],
-])("a plugin's network is refused: %s", (message, part, clusterVersion = NETWORK_PLUGINS_SINCE) => {
-  const store = storeWith({ clusters: [cluster({ clusterVersion })], nodes: [nodeWith('Network')] })
+])("a plugin's network is refused: %s", (message, part) => {
+  const store = storeWith({ clusters: [cluster()], nodes: [nodeWith('Network')] })
   const request = { spec: { ...FABRIC, ...part } }
 
   expect(() => handleNetworkCreate(store.view(), request, CONTEXT)).toThrow(message)
@@ -268,7 +266,6 @@ test("a task needs a node with both of its network's plugins", () => {
     networks,
     platforms: [],
     volumePlugins: [],
-    mountsImageFiles: false,
   }
   const nodes = [nodeWith('Network'), nodeWith('IPAM'), nodeWith('Network', 'IPAM')]
 

@@ -19,7 +19,6 @@ import {
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { checkDrivers, findIpamPlugin, findNetworkPlugin } from '../../rules/plugins/drivers.ts'
 import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
-import { NETWORK_PLUGINS_SINCE } from '../model/cluster-version.ts'
 import { rotateKeys } from '../model/keys/network-keys.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
 import {
@@ -33,7 +32,6 @@ import {
   usesIngress,
 } from '../model/networks.ts'
 import { hasNetworkDriver, hasPlugin, nameOfNode } from '../model/node.ts'
-import { refuseNewFeature } from '../model/spec-versions.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -190,8 +188,6 @@ function checkPlugin(view: View, spec: NetworkSpec): void {
       `network plugin "${driver}" not found on any node: start the service that provides it`,
       'not-found',
     )
-  const tooNew = refuseNewFeature(view, { name: 'a network plugin', since: NETWORK_PLUGINS_SINCE })
-  if (tooNew !== undefined) throw tooNew
   if (internal || ingress)
     throw refusal(
       `a plugin's network cannot be ${internal ? 'internal' : 'the ingress network'}: the plugin decides what it reaches`,

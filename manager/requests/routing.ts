@@ -16,11 +16,10 @@ import {
   type RoutingChange,
   type RoutingUpdate,
 } from '../../proto/gen/routes.ts'
-import { ALL_NODES, getRouteKey } from '../../rules/routes/route.ts'
-import { listMiddlewareLogins, parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
+import { getRouteKey } from '../../rules/routes/route.ts'
+import { parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
 import { getDataPathAddr, nameOfNode } from '../model/node.ts'
 import { findAccount, getNextOrderMs, ORDERS_PERIOD_MS } from '../model/routes/acme.ts'
-import { SPARE_ROUTERS_SINCE } from '../model/routes/default-routers.ts'
 import {
   findRouting,
   getRoutingSpec,
@@ -29,18 +28,11 @@ import {
   readRoutes,
 } from '../model/routes/routes.ts'
 import { formatNames } from '../model/routes/status.ts'
-import { refuseNewFeature } from '../model/spec-versions.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import {
-  checkBehindLogin,
-  checkClaims,
-  checkRouterPorts,
-  requireFrontDoor,
-  requireLogins,
-} from './validate-routes.ts'
+import { checkBehindLogin, checkClaims, checkRouterPorts } from './validate-routes.ts'
 
 const USER_CERTIFICATES_MAX = 1_000
 
@@ -76,23 +68,6 @@ function updateSettings(
   const routing = findRouting(view) ?? emptyRouting
   requireCurrent(routing, update.version)
   const spec = parseRoutingSpec(update.spec ?? emptyRoutingSpec)
-  requireFrontDoor(view, {
-    'a client header': spec.clientHeader !== '',
-    'a size of headers': spec.maxHeaderBytes > 0,
-    'a host for the API': spec.apiHost !== '',
-    'a floating address': spec.floatingAddress !== '',
-    'a middleware with alert': [...spec.middlewares.values()].some((options) =>
-      /\balert ?=/i.test(options),
-    ),
-    'a middleware with approve, preflight or idempotent': [...spec.middlewares.values()].some(
-      (options) => /\b(?:approve|preflight|idempotent)\b/i.test(options),
-    ),
-  })
-  if (spec.previewLogin !== '' || listMiddlewareLogins(spec.middlewares).length > 0)
-    requireLogins(view)
-  const feature = { name: `the node label ${ALL_NODES}`, since: SPARE_ROUTERS_SINCE }
-  const unsupported = spec.nodeLabel === ALL_NODES && refuseNewFeature(view, feature)
-  if (unsupported) throw unsupported
   const owner = [...view.nodes.list()].find((node) =>
     [node.status?.addr, getDataPathAddr(node)].includes(spec.floatingAddress),
   )

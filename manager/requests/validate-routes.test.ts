@@ -2,7 +2,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { planRoutes } from '../../engine/router/route-plan.ts'
 import { newRouteLabels } from '../../lib/docker/route-labels.ts'
-import { emptyCluster } from '../../proto/gen/objects.ts'
 import {
   emptyHostCertificate,
   emptyIssuedCertificate,
@@ -14,7 +13,6 @@ import { member } from '../../test/api-client.ts'
 import { task } from '../../test/build.ts'
 import { routerNode } from '../../test/routed-objects.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../../test/token-world.ts'
-import { FRONT_DOOR_SINCE, ROUTES_SINCE } from '../model/cluster-version.ts'
 import { findRouteObstacle } from '../model/routes/claims.ts'
 
 let world: TokenWorld
@@ -98,37 +96,6 @@ test('a port in host mode may be that of the routers only if a label chooses the
   expect(await deploy(world.admin, 'blog', proxy)).toContain('routes need port 80')
   await setRouting({ NodeLabel: 'edge' })
   expect(await deploy(world.admin, 'blog', proxy)).toBe('')
-})
-
-test('routes are refused until all managers can read them', async () => {
-  const [stored = emptyCluster] = world.backend.store.view().clusters.list()
-  const object = { ...stored, clusterVersion: ROUTES_SINCE - 1 }
-  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-
-  const { body } = await world.admin('POST /services/create', routed('shop', 'web', ['a.test']))
-
-  expect(member(body, 'message')).toContain('a route needs cluster version')
-})
-
-test('later options and settings are refused until all managers can read them', async () => {
-  const [stored = emptyCluster] = world.backend.store.view().clusters.list()
-  const object = { ...stored, clusterVersion: FRONT_DOOR_SINCE - 1 }
-  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-  const add = (text: string) => deploy(world.admin, 'shop', routed('shop', 'web', [text]))
-  const login = 'user=ann:$1$salt$0123456789012345678901'
-  const Trust = { Issuer: 'https://ci.test', Audience: 'a', Claims: { sub: ['a'] } }
-
-  for (const refusal of [
-    await add('bücher.test'),
-    await add(`a.test,${login},preflight`),
-    await setRouting({ MaxHeaderBytes: 65_536 }),
-    await setRouting({ APIHost: 'api.example.com' }),
-    (await world.admin('POST /tsswarm/v1/tokens', { Name: 'a', Role: 'view', Trust })).text,
-    await setRouting({ TrustedProxies: ['192.0.2.1'], ClientHeader: 'Forwarded' }),
-    await setRouting({ Middlewares: { login: `${login},preflight` } }),
-  ])
-    expect(refusal).toContain(`needs cluster version ${FRONT_DOOR_SINCE}`)
-  expect(await add('xn--bcher-kva.test')).toBe('')
 })
 
 test.each([

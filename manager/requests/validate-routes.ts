@@ -9,11 +9,9 @@ import type { Service } from '../../proto/gen/objects.ts'
 import { encodeRoute } from '../../proto/gen/routes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
-import { isInternationalHost } from '../../rules/routes/parse-route.ts'
-import { ANY_HOST, getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
+import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
-import { FRONT_DOOR_SINCE, ROUTES_SINCE, SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
 import {
@@ -22,7 +20,7 @@ import {
   findRouterPort,
   newNeighbourFinder,
 } from '../model/routes/claims.ts'
-import { findLoginBypass, ROUTE_LOGINS_SINCE } from '../model/routes/logins.ts'
+import { findLoginBypass } from '../model/routes/logins.ts'
 import {
   getRoutingSpec,
   listRoutedServices,
@@ -30,7 +28,6 @@ import {
   readRoutes,
 } from '../model/routes/routes.ts'
 import { findProbePath } from '../model/routes/watched-routes.ts'
-import { refuseNewFeature } from '../model/spec-versions.ts'
 import { findPreview, listPreviews } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
@@ -84,32 +81,11 @@ export function checkBehindLogin(view: View, service: Service): void {
     )
 }
 
-/** Throws if some manager cannot read a login yet. */
-export function requireLogins(view: View): void {
-  const unsupported = refuseNewFeature(view, { name: 'a login', since: ROUTE_LOGINS_SINCE })
-  if (unsupported !== undefined) throw unsupported
-}
+export function requireLogins(_view: View): void {}
 
 function checkService(view: View, service: Service): void {
-  const unsupported = refuseNewFeature(view, { name: 'a route', since: ROUTES_SINCE })
-  if (unsupported !== undefined) throw unsupported
   const { routes, error } = readRoutes(service.spec, getRoutingSpec(view).middlewares)
   if (error !== '') throw refusal(error)
-  const labels = [...(service.spec?.annotations?.labels ?? [])]
-  requireFrontDoor(view, {
-    preflight: routes.some(({ allowsPreflight }) => allowsPreflight),
-    idempotent: routes.some(({ isIdempotent }) => isIdempotent),
-    alert: routes.some(({ alertPercent }) => alertPercent !== undefined),
-    'a route for all hosts': routes.some(({ host }) => host === ANY_HOST),
-    'an international host':
-      routes.some(({ host }) => host.includes('xn--')) &&
-      labels.some(([key, value]) => /route/i.test(key) && isInternationalHost(value)),
-  })
-  if (routes.some(({ logins }) => logins.length > 0)) requireLogins(view)
-  const tooNew =
-    routes.some(({ probePath }) => probePath !== undefined) &&
-    refuseNewFeature(view, { name: 'the option probe', since: SAFE_DEPLOYMENTS_SINCE })
-  if (tooNew) throw tooNew
   if (routes.some((route) => route.probePath && findProbePath(route) === undefined))
     throw refusal('the option probe needs a route that passes HTTP requests to a task')
   if (isJob(service)) throw refusal('a job cannot have routes, because its tasks end')
@@ -143,14 +119,6 @@ function checkNewPorts(before: View, after: View, { id, spec }: Service): void {
     const isDoomed = former === undefined ? ports.length > 0 : !needsExposedPort(former)
     const problem = isDoomed && findPortProblem(route, ports)
     if (problem) throw refusal(problem)
-  }
-}
-
-/** Throws if a feature is used that some manager cannot read yet. The keys name the features. */
-export function requireFrontDoor(view: View, features: Readonly<Record<string, boolean>>): void {
-  for (const [name, isUsed] of Object.entries(features)) {
-    const unsupported = isUsed && refuseNewFeature(view, { name, since: FRONT_DOOR_SINCE })
-    if (unsupported) throw unsupported
   }
 }
 

@@ -9,7 +9,6 @@ const DEMAND: Required<NetworkDemand> = {
   ipamPlugin: 'fabric',
   isEncrypted: false,
   mtu: 0,
-  isClosed: false,
 }
 
 test.each(Object.keys(DEMAND))('networks that differ in %s have different keys', (field) => {

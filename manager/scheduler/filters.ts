@@ -12,7 +12,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { emptyPlacement, type PlacementStrategy } from '../../proto/gen/specs.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
 import { type CodedError, newError, type ReasonCode } from '../../rules/reasons/codes.ts'
-import { listVolumePlugins, mountsImageFiles } from '../../rules/volume-mounts.ts'
+import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import { parseConstraints } from '../model/constraint.ts'
 import type { Demands, NetworkDemand, UnmetDemand } from '../model/demands.ts'
 import { fitsGeneric } from '../model/generic-resources.ts'
@@ -41,8 +41,6 @@ export const REASONS: readonly Reason[] = [
   'constraints',
   'network',
   'volume-plugin',
-  'version',
-  'closed-network',
   'encryption',
   'mtu',
   'platform',
@@ -84,7 +82,6 @@ export function newRequirement(
     networks,
     platforms: placement.platforms,
     volumePlugins: listVolumePlugins(task.spec),
-    mountsImageFiles: mountsImageFiles(task.spec),
     ports: hostPortsOf(task),
     strategy: placement.strategy,
   }
@@ -105,7 +102,7 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
     ? JSON.stringify([reserved?.generic, placement?.constraints, placement?.platforms])
     : ''
   const networks = demands.length > 0 ? JSON.stringify(demands) : ''
-  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${mountsImageFiles(task.spec)} ${lists}`
+  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${lists}`
 }
 
 /**
@@ -172,10 +169,6 @@ export function explainReason(reason: Reason, count: number): string {
       return `missing plugin on ${nodes}`
     case 'volume-plugin':
       return `missing plugin on ${nodes}: start the service that provides the volume's driver`
-    case 'version':
-      return `a large folder of the project needs a newer tsswarm on ${nodes}: run tsswarm upgrade`
-    case 'closed-network':
-      return `a preview with data needs a newer tsswarm on ${nodes}: run tsswarm upgrade`
     case 'encryption':
       return `encrypted networks need WireGuard, which is missing on ${nodes}: install wireguard-tools`
     case 'mtu':

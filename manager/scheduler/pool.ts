@@ -183,9 +183,9 @@ export class Pool {
   }
 
   #fixedReason(info: NodeInfo): Reason | undefined {
-    const { constraints, networks, platforms, volumePlugins, mountsImageFiles } = this.requirement
+    const { constraints, networks, platforms, volumePlugins } = this.requirement
     const count = constraints.length + networks.length + platforms.length + volumePlugins.length
-    if (count === 0 && !mountsImageFiles) return undefined
+    if (count === 0) return undefined
     const { ordinal } = info
     if (this.#checkedNodes[ordinal] !== info.node) {
       const reason = findUnmetDemand(this.requirement, info.node)

@@ -10,10 +10,6 @@ import type { HostHealth } from '../../proto/gen/container-streams.ts'
 import type { RoundTime } from '../io/main-loop.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
 
-/**
- * The lowest cluster version (feature level) that a node must support to report its resource usage.
- */
-const USAGE_VERSION = 3
 /** A node's object shows an outage only while the node is down. */
 const MARK_MS = 1_000
 
@@ -42,8 +38,7 @@ export class UsageCollector {
       },
       silenceMs: REPORT_LIFE_MS,
       retry: { baseMs: 4_000, maxMs: 120_000 },
-      listNodes: (view) =>
-        [...view.nodes.list()].filter((node) => (node.description?.version ?? 0) >= USAGE_VERSION),
+      listNodes: (view) => [...view.nodes.list()].filter((node) => node.description !== undefined),
       take: (nodeId, body, nowMs) => {
         if (body.kind === 'hostHealth') onHealth?.(nodeId, body.hostHealth)
         if (body.kind !== 'nodeUsage') return body.kind === 'hostHealth'

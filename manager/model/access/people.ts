@@ -7,7 +7,6 @@ import type { Json, JsonObject } from '../../../lib/json/json.ts'
 import type { RequiredClaim, SignInClient, Token, TrustRule } from '../../../proto/gen/access.ts'
 import type { View } from '../../store/view.ts'
 import { findApiUrl } from '../routes/api-host.ts'
-import { refuseNewFeature } from '../spec-versions.ts'
 
 export type PeopleToken = Token & { readonly trust: TrustRule; readonly client: SignInClient }
 
@@ -18,7 +17,6 @@ export type Person = {
   readonly id: string
 }
 
-const PEOPLE_SINCE = 6
 const NO_API_HOST =
   'people sign in at the API\'s host, and the swarm has none: run "tsswarm route update --api-host HOST"'
 const PEOPLE_TOKENS_MAX = 100
@@ -49,8 +47,6 @@ export function getRedirectUri(view: View): string {
 
 /** Throws if the token's client is invalid, or if its rule would admit strangers. */
 export function checkPeople(view: View, { id, trust, client }: PeopleToken): void {
-  const unsupported = refuseNewFeature(view, { name: 'a token for people', since: PEOPLE_SINCE })
-  if (unsupported !== undefined) throw unsupported
   if (view.tokens.get(id) === undefined) {
     getRedirectUri(view)
     if (listPeopleTokens(view).length >= PEOPLE_TOKENS_MAX)

@@ -9,10 +9,8 @@ import { refusal } from '../../../lib/errors.ts'
 import { at, type Json, type JsonObject } from '../../../lib/json/json.ts'
 import type { RequiredClaim, Token, TrustRule } from '../../../proto/gen/access.ts'
 import type { View } from '../../store/view.ts'
-import { refuseNewFeature } from '../spec-versions.ts'
 import { checkPeople, matches, trustsPeople } from './people.ts'
 
-const TRUST_SINCE = 5
 const DESCRIPTION_LENGTH_MAX = 200
 /** The claims that say what has started a job. */
 const OCCASIONS = ['ref', 'ref_path', 'event_name', 'pipeline_source', 'environment']
@@ -29,8 +27,6 @@ const SHOWN = ['aud', 'repository_id', 'project_id', 'ref', 'event_name', 'pipel
 export function checkTrust(view: View, token: Token): void {
   const { id, trust, role, certificateHash } = token
   if (trust === undefined) return
-  const unsupported = refuseNewFeature(view, { name: 'a trust rule', since: TRUST_SINCE })
-  if (unsupported !== undefined) throw unsupported
   if (role === 'admin' && !trustsPeople(token))
     throw refusal('a job with the role admin could create lasting tokens: use operator or deploy')
   if (certificateHash !== '')

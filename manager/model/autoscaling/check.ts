@@ -5,16 +5,11 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { parseAutoscale } from '../../../rules/autoscale.ts'
 import type { View } from '../../store/view.ts'
 import { getRoutingSpec, readRoutes } from '../routes/routes.ts'
-import { refuseNewFeature } from '../spec-versions.ts'
-
-const AUTOSCALING_SINCE = 4
 
 /** Throws if the spec asks for autoscaling and cannot have it. */
 export function checkAutoscale(view: View, spec: ServiceSpec): void {
   const text = spec.annotations?.labels.get(AUTOSCALE_LABEL)
   if (text === undefined) return
-  const unsupported = refuseNewFeature(view, { name: 'autoscaling', since: AUTOSCALING_SINCE })
-  if (unsupported !== undefined) throw unsupported
   withErrorContext('autoscale', () => {
     if (spec.mode?.kind !== 'replicated')
       throw refusal('only a replicated service can be autoscaled: remove the setting')

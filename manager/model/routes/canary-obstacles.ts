@@ -12,10 +12,8 @@ import { isRouted } from '../../../rules/routes/service-routes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
-import { ROUTES_SINCE } from '../cluster-version.ts'
 import { listAttachments } from '../networks.ts'
 import { listMissingReferences } from '../references.ts'
-import { refuseNewFeature } from '../spec-versions.ts'
 import { withoutCredentials } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { findLimitedVolume } from '../volumes/databases.ts'
@@ -29,8 +27,6 @@ export function readCanaryLabel(
 ): CanarySettings | undefined {
   const text = spec?.annotations?.labels.get(CANARY_LABEL)
   if (text === undefined) return undefined
-  const unsupported = refuseNewFeature(view, { name: 'a canary', since: ROUTES_SINCE })
-  if (unsupported !== undefined) throw unsupported
   return withErrorContext(`label ${CANARY_LABEL}`, () => {
     const cause = findUnfitness(view, spec)
     if (cause !== undefined) throw refusal(`the service cannot have a canary, because ${cause}`)

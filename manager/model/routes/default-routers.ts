@@ -8,17 +8,15 @@ import type { Node } from '../../../proto/gen/objects.ts'
 import { DEFAULT_ROUTERS } from '../../../rules/routes/route.ts'
 import type { Outcome, Round } from '../../store/round.ts'
 import type { View } from '../../store/view.ts'
-import { supportsVersion } from '../cluster-version.ts'
 import { getRoutingSpec, isChosenRouter } from './routes.ts'
 
-export const SPARE_ROUTERS_SINCE = 6
 /** A router that is down for this long is replaced. A reboot takes less. */
 export const REPLACE_AFTER_MS: number = 10 * MINUTE_MS
 
 /** Returns whether a node that joins now becomes a spare. */
 export function hasEnoughRouters(view: View): boolean {
   const routers = [...view.nodes.list()].filter((node) => !node.isSpareRouter && !isDown(node))
-  return routers.length >= DEFAULT_ROUTERS && supportsVersion(view, SPARE_ROUTERS_SINCE)
+  return routers.length >= DEFAULT_ROUTERS
 }
 
 /** Replaces lost routers by the oldest spares. A spare that a label has chosen is none any more. */

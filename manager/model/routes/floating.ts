@@ -6,51 +6,39 @@ import type { Floating } from '../../../proto/gen/routes.ts'
 import { FLOATING_ROUTERS_MAX } from '../../../rules/routes/route.ts'
 import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
-import { FRONT_DOOR_SINCE, VRRP_RELAY_SINCE } from '../cluster-version.ts'
 import { findRouting, getRoutingSpec, isRouter } from './routes.ts'
 
 const PASSWORD_LENGTH = 8
 
 /**
- * Returns the routers that can take part, the oldest first. A router that is down stays, so that it
+ * Returns the routers that take part, the oldest first. A router that is down stays, so that it
  * and the others still know each other when a partition heals.
  */
-function listAbleRouters(view: View): readonly Node[] {
+export function listFloatingRouters(view: View): readonly Node[] {
   const spec = getRoutingSpec(view)
   const able = [...view.nodes.list()].filter(
     (node) =>
       isRouter(spec, node) &&
-      (node.description?.version ?? 0) >= FRONT_DOOR_SINCE &&
+      node.description !== undefined &&
       /^[\d.]+$/.test(node.status?.addr ?? ''),
   )
   const byId = able.sort((a, b) => (a.id < b.id ? -1 : 1))
   return sortByRank(byId, ({ meta }) => [meta?.createdMs ?? 0]).slice(0, FLOATING_ROUTERS_MAX)
 }
 
-/**
- * Returns the routers that take part. An older router speaks only VRRP. It is left out while the holder
- * has heard no VRRP, because it might hold the address a second time.
- */
-export function listFloatingRouters(view: View): readonly Node[] {
-  const routers = listAbleRouters(view)
-  return routers.some(holdsWithoutVrrp) ? routers.filter((node) => !lacksRelay(node)) : routers
-}
-
-export function lacksRelay({ description }: Node): boolean {
-  return (description?.version ?? 0) < VRRP_RELAY_SINCE
+export function lacksRelay(_node: Node): boolean {
+  return false
 }
 
 export function findFloating(view: View): Floating | undefined {
   const { floatingAddress: address, floatingHook: hook } = getRoutingSpec(view)
   if (address === '') return undefined
-  const taking = new Set(listFloatingRouters(view).map(({ id }) => id))
   return {
     address,
     hook,
     password: findRouting(view)?.id.slice(0, PASSWORD_LENGTH) ?? '',
-    // A router that is left out stays a peer, because keepalived starts over when its last peer goes.
-    routers: listAbleRouters(view).map(({ id, status }) => ({
-      nodeId: taking.has(id) ? id : '',
+    routers: listFloatingRouters(view).map(({ id, status }) => ({
+      nodeId: id,
       addr: status?.addr ?? '',
     })),
   }
@@ -58,10 +46,6 @@ export function findFloating(view: View): Floating | undefined {
 
 export function holdsFloating({ description, status }: Node): boolean {
   return description?.router?.holdsFloating === true && status?.state !== 'down'
-}
-
-function holdsWithoutVrrp(node: Node): boolean {
-  return holdsFloating(node) && node.description?.router?.lacksVrrp === true
 }
 
 /** A restored swarm may be a drill, which must not take the visitors of the original. */

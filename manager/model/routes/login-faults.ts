@@ -4,9 +4,8 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import type { RouteLogin } from '../../../proto/gen/routes.ts'
 import { stripStack } from '../../../rules/stack/export/names.ts'
 import type { View } from '../../store/view.ts'
-import { nameOfNode } from '../node.ts'
-import { findLoginService, ROUTE_LOGINS_SINCE } from './logins.ts'
-import { listRoutedServices, listRouters } from './routes.ts'
+import { findLoginService } from './logins.ts'
+import { listRoutedServices } from './routes.ts'
 import { formatNames, isServing, type RouteStatus } from './status.ts'
 
 const MISSING = {
@@ -31,7 +30,7 @@ export function listLoginFaults(
 ): readonly LoginFault[] {
   const uses = statuses.flatMap((status) => status.logins.map((login) => ({ ...status, login })))
   const groups = Map.groupBy(uses, ({ login }) => `${login.stack}/${login.service}`)
-  const faults = [...groups].flatMap(([key, group]): readonly LoginFault[] => {
+  return [...groups].flatMap(([key, group]): readonly LoginFault[] => {
     const [first] = group
     if (first === undefined || (first.login.stack === '' && !isWhole)) return []
     const { cause, fix } = findCause(view, first.login) ?? {}
@@ -41,7 +40,6 @@ export function listLoginFaults(
     const { login } = first
     return [{ key, service: login.stack === '' ? undefined : first.service, login, message, fix }]
   })
-  return uses.length === 0 ? [] : [...faults, ...listOlderRouters(view)]
 }
 
 /** Says that routers cannot find the service of a login, and what to do. */
@@ -70,14 +68,4 @@ function findCause(
   if (tasks.some((task) => task.desiredState === 'running' && isServing(view, task)))
     return undefined
   return { cause: 'has no healthy task', fix: `see tsswarm service ps --no-trunc ${login.service}` }
-}
-
-function listOlderRouters(view: View): readonly LoginFault[] {
-  const older = listRouters(view).filter(
-    ({ description, status }) =>
-      status?.state !== 'down' && (description?.version ?? 0) < ROUTE_LOGINS_SINCE,
-  )
-  if (older.length === 0) return []
-  const message = `routes with a login answer 503 on ${formatNames(older.map(nameOfNode).sort())}: a login needs a newer tsswarm`
-  return [{ key: 'routers', service: undefined, message, fix: 'run tsswarm upgrade' }]
 }

@@ -1,8 +1,6 @@
 /** Tests who may use which login, and what routers and people learn of it, through the HTTP API. */
 import { beforeEach, describe, expect, test } from 'vitest'
-import { planRoutes } from '../../../engine/router/route-plan.ts'
 import { newRouteLabels } from '../../../lib/docker/route-labels.ts'
-import { emptyCluster } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import { member } from '../../../test/api-client.ts'
 import { node } from '../../../test/build.ts'
@@ -11,7 +9,6 @@ import { RouteBook } from '../../dispatcher/route-book.ts'
 import { newFacts } from '../../problems/facts.ts'
 import { findProblems } from '../../problems/sources.ts'
 import { findRouteObstacle } from './claims.ts'
-import { ROUTE_LOGINS_SINCE } from './logins.ts'
 
 const API = '/tsswarm/v1'
 const PREVIEW = { ExpiresSeconds: 30 * 86_400 }
@@ -23,7 +20,7 @@ beforeEach(async () => {
   world = new TokenWorld()
   const object = node({
     id: 'router',
-    description: { router: { error: '' }, version: ROUTE_LOGINS_SINCE - 1 },
+    description: { router: { error: '' } },
   })
   world.backend.commit([{ kind: 'create', table: 'nodes', object }])
   await deploy(world.admin, 'auth', [routed('auth', 'proxy', 'auth.test:80')])
@@ -262,39 +259,5 @@ describe('the login of previews', () => {
     await world.createToken({ Name: 'loose', Role: 'deploy', Stacks: ['pr-*'] })
 
     expect(listFindings()).toContain('can be avoided: token loose')
-  })
-})
-
-describe('beside an older release', () => {
-  test('every form of a login is refused until all managers know it', async () => {
-    const [stored = emptyCluster] = view().clusters.list()
-    const object = { ...stored, clusterVersion: ROUTE_LOGINS_SINCE - 1 }
-    world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-
-    for (const refusal of [
-      await deploy(world.admin, 'shop', [routed('shop', 'web', 'a.test:80,login=a:80')]),
-      await remember(world.admin, 'a.test:80,login=a:80'),
-      await setRouting({ Middlewares: { staff: 'login=a:80' } }),
-      await setRouting({ PreviewLogin: 'a:80' }),
-    ])
-      expect(refusal).toContain(`a login needs cluster version ${ROUTE_LOGINS_SINCE}`)
-  })
-
-  test('a router that drops the logins serves only the other routes, and doctor names it', async () => {
-    await deploy(world.admin, 'shop', [routed('shop', 'web', 'a.test:80,login=auth_proxy:80')])
-    const table = new RouteBook(view()).find(view(), 'router')
-    if (table === undefined) throw new Error('the router has no table')
-    const services = new Map(
-      [...table.services].map(([id, each]) => [
-        id,
-        { ...each, routes: each.routes.map((route) => ({ ...route, logins: [] })) },
-      ]),
-    )
-
-    expect(planRoutes(table).faults).toEqual([])
-    expect(planRoutes({ ...table, services }).faults.map(({ error }) => error)).toEqual([
-      expect.stringContaining('"a.test" is not served'),
-    ])
-    expect(listFindings()).toContain('routes with a login answer 503 on router')
   })
 })

@@ -16,9 +16,6 @@ import { findPreview } from '../stack-settings/previews.ts'
 import { findStackName } from '../stacks.ts'
 import { getRoutingSpec, listRoutes } from './routes.ts'
 
-/** The cluster version that logins need. A router of this version serves them. */
-export const ROUTE_LOGINS_SINCE = 7
-
 const previewLogins = new WeakMap<RoutingSpec, readonly RouteLogin[]>()
 
 /** Returns the logins that a request must pass, in their order. */

@@ -23,7 +23,6 @@ import { listAttachments } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { getState } from '../task.ts'
 import { findAccount, getAcmeSpec, getNextOrderMs } from './acme.ts'
-import { listOlderRouters } from './api-host.ts'
 import { newCertificateFinder } from './certificates.ts'
 import { listLogins } from './logins.ts'
 import {
@@ -215,14 +214,10 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   const chosen = [...view.nodes.list()].filter(
     (node) => isChosenRouter(spec, node) && node.status?.state !== 'down',
   )
-  const older = new Set(listOlderRouters(view).map(({ id }) => id))
   const failing = chosen.flatMap((node) => {
     if (node.description === undefined) return []
-    const fault =
-      node.description.router ??
-      newError('a router needs a newer tsswarm and the runtime containerd')
-    if (fault.error !== '') return { node, error: withoutHiddenRoute(fault, visible) }
-    return older.has(node.id) ? { node, error: 'the host of the API needs a newer tsswarm' } : []
+    const fault = node.description.router ?? newError('a router needs the runtime containerd')
+    return fault.error === '' ? [] : { node, error: withoutHiddenRoute(fault, visible) }
   })
   const isError = failing.length === chosen.length
   for (const [error, group] of Map.groupBy(failing, (each) => each.error)) {
