@@ -1,9 +1,8 @@
 /**
  * Decides when to look at the running tasks, and turns what was seen into their `Activity`. From that,
- * the managers tell a successor where to listen, and whether it may start first.
+ * the managers tell a successor where to listen.
  *
- * A program changes most soon after its start, so the looks become rarer with its age. A decision
- * that cannot rest on an old look asks for a new one.
+ * A program changes most soon after its start, so the looks become rarer with its age.
  */
 import type { Look, Observation } from '../engine/runtime/observation.ts'
 import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
@@ -21,18 +20,17 @@ const SILENT_PAUSE = { minMs: SECOND_MS, ofAge: 0.1 } as const
 const LISTENING_PAUSE = { minMs: 5 * SECOND_MS, ofAge: 0.5 } as const
 /** The pause between two looks at a task whose ports are awaited. */
 const EAGER_MS = 200
-/** How long a look at the volumes is good enough to start a second task. */
-const FRESH_MS = 2 * SECOND_MS
 /** Regular looks begin in rounds, so that a node with many tasks spreads them out. */
 const ROUND_MS = 200
 const ROUND_LOOKS_MAX = 5
+/** A leader of the previous release starts a second writer beside a task that gives no reason. */
+const WRITES = 'it writes to a volume'
 
 type Watched = {
   readonly sinceMs: number
   dueMs: number
   endedMs: number
-  underWay: Look | undefined
-  volumes: { readonly atMs: number; readonly areFree: boolean } | undefined
+  isUnderWay: boolean
 }
 
 export class Observations {
@@ -49,19 +47,13 @@ export class Observations {
     if (nowMs < this.#nextRoundMs) return []
     const looks: Look[] = []
     let nextMs = Number.POSITIVE_INFINITY
-    // A volume that hangs must not tie up more than one of the daemon's threads.
-    let isReading = [...this.#watched.values()].some(({ underWay }) => underWay?.includesVolumes)
     for (const [taskId, watched] of this.#watched) {
       const record = findRecord(taskId)
-      if (watched.underWay !== undefined) continue
+      if (watched.isUnderWay) continue
       if (record === undefined || !isObservable(record)) this.#watched.delete(taskId)
       else if (nowMs < watched.dueMs || looks.length === ROUND_LOOKS_MAX)
         nextMs = Math.min(nextMs, watched.dueMs)
-      else if (isReading && mayShareVolumes(record)) nextMs = nowMs
-      else {
-        isReading ||= mayShareVolumes(record)
-        looks.push(begin(watched, record, mayShareVolumes(record)))
-      }
+      else looks.push(begin(watched, record))
     }
     this.#nextRoundMs = Math.max(nextMs, nowMs + ROUND_MS)
     return looks
@@ -70,35 +62,19 @@ export class Observations {
   /** Returns a look at the ports of a task that is about to listen, if one is due. */
   takeEager(record: TaskRecord, nowMs: number): Look | undefined {
     const watched = this.#get(record, nowMs)
-    const isDue = watched.underWay === undefined && nowMs >= watched.endedMs + EAGER_MS
-    return isDue ? begin(watched, record, false) : undefined
-  }
-
-  /** Returns whether the task has just held no file of its volumes, or the look that must tell. */
-  checkVolumes(record: TaskRecord, nowMs: number): boolean | Look {
-    const watched = this.#get(record, nowMs)
-    const { volumes, underWay } = watched
-    if (volumes !== undefined && nowMs - volumes.atMs <= FRESH_MS) return volumes.areFree
-    return underWay === undefined && begin(watched, record, true)
+    const isDue = !watched.isUnderWay && nowMs >= watched.endedMs + EAGER_MS
+    return isDue ? begin(watched, record) : undefined
   }
 
   /** Ends a look. `record` already has what was seen, and is undefined if the task is gone. */
-  end(
-    taskId: string,
-    record: TaskRecord | undefined,
-    seen: Observation | undefined,
-    nowMs: number,
-  ): void {
+  end(taskId: string, record: TaskRecord | undefined, nowMs: number): void {
     const watched = this.#watched.get(taskId)
     if (watched === undefined) return
-    if (watched.underWay?.includesVolumes)
-      watched.volumes = { atMs: nowMs, areFree: seen?.volumeUse === '' }
     const { minMs, ofAge } = record?.status.activity ? LISTENING_PAUSE : SILENT_PAUSE
     const pauseMs = Math.min(Math.max(minMs, (nowMs - watched.sinceMs) * ofAge), PAUSE_MAX_MS)
-    const isUnexamined = record !== undefined && mayShareVolumes(record) && !watched.volumes
-    watched.dueMs = nowMs + (isUnexamined ? 0 : pauseMs)
+    watched.dueMs = nowMs + pauseMs
     watched.endedMs = nowMs
-    watched.underWay = undefined
+    watched.isUnderWay = false
     this.#nextRoundMs = Math.min(this.#nextRoundMs, Math.max(watched.dueMs, nowMs + ROUND_MS))
   }
 
@@ -107,7 +83,7 @@ export class Observations {
     if (known !== undefined) return known
     const dueMs = nowMs + FIRST_MS
     const endedMs = Number.NEGATIVE_INFINITY
-    const watched = { sinceMs: nowMs, dueMs, endedMs, underWay: undefined, volumes: undefined }
+    const watched = { sinceMs: nowMs, dueMs, endedMs, isUnderWay: false }
     this.#watched.set(task.id, watched)
     this.#nextRoundMs = Math.min(this.#nextRoundMs, dueMs)
     return watched
@@ -119,28 +95,20 @@ export function withObservation(record: TaskRecord, seen: Observation): TaskReco
   const { status } = record
   if (isTerminal(status.state)) return record
   const before = status.activity ?? emptyActivity
-  const { ports = [], volumeUse = before.volumeUse } = seen
-  const activity = {
-    // A program closes its ports when it stops, and its successor must still open them.
-    listeningPorts: ports.length > 0 ? ports.slice(0, LISTENING_PORTS_MAX) : before.listeningPorts,
-    volumeUse: volumeUse && (before.volumeUse || volumeUse),
-  }
+  const { ports = [] } = seen
+  // A program closes its ports when it stops, and its successor must still open them.
+  const listeningPorts =
+    ports.length > 0 ? ports.slice(0, LISTENING_PORTS_MAX) : before.listeningPorts
+  const writes = listVolumeMounts(record.task).some(({ isWritable }) => isWritable)
+  const activity = { listeningPorts, volumeUse: writes && listeningPorts.length > 0 ? WRITES : '' }
   return isEqual(activity, before) ? record : { ...record, status: { ...status, activity } }
 }
 
-function begin(watched: Watched, { task, status }: TaskRecord, includesVolumes: boolean): Look {
-  watched.underWay = { task, pid: status.container?.pid ?? 0, includesVolumes }
-  return watched.underWay
+function begin(watched: Watched, { task, status }: TaskRecord): Look {
+  watched.isUnderWay = true
+  return { task, pid: status.container?.pid ?? 0, includesVolumes: false }
 }
 
 function isObservable({ task, status, container }: TaskRecord): boolean {
   return container === 'running' && !isTerminal(status.state) && task.jobIteration === 0
-}
-
-/** Only a task that listens has clients who would notice a pause. */
-function mayShareVolumes({ task, status }: TaskRecord): boolean {
-  return (
-    (status.activity?.listeningPorts.length ?? 0) > 0 &&
-    listVolumeMounts(task).some(({ isWritable, isMovable }) => isWritable && isMovable)
-  )
 }

@@ -44,7 +44,7 @@ function after(subject: Task, part: Partial<Succession>): Task {
 /** A host whose tasks do what `seen` says. */
 class Scene {
   readonly host: Host
-  seen: Observation = { ports: [], localPorts: [], volumeUse: '' }
+  seen: Observation = { ports: [], localPorts: [] }
   looks = 0
 
   constructor(subject: Task, host = new Host()) {
@@ -62,13 +62,9 @@ class Scene {
 
   readAfter(ms: number): string {
     for (let waitedMs = 0; waitedMs < ms; waitedMs += 50) {
-      for (const {
-        task: { id },
-        includesVolumes,
-      } of this.host.looks.splice(0)) {
+      for (const { task } of this.host.looks.splice(0)) {
         this.looks++
-        const volumeUse = includesVolumes ? this.seen.volumeUse : undefined
-        this.host.step({ kind: 'observed', taskId: id, seen: { ...this.seen, volumeUse } })
+        this.host.step({ kind: 'observed', taskId: task.id, seen: this.seen })
       }
       this.host.wait(50)
     }
@@ -121,7 +117,7 @@ test('a task without a time limit that never listens runs after a minute', () =>
 
 test('a task with a time limit that listens only on localhost is stopped, and fails', () => {
   const scene = new Scene(after(PLAIN, { listeningPorts: [80], listenWithinMs: LIMIT_MS }))
-  scene.seen = { ports: [9_090], localPorts: [80], volumeUse: undefined }
+  scene.seen = { ports: [9_090], localPorts: [80] }
 
   expect(scene.readAfter(LIMIT_MS - 50)).toMatch(/^starting/)
   expect(scene.host.underway()).toEqual([])
@@ -186,25 +182,25 @@ test('a port that opens late is reported and kept, and an old task is rarely loo
   expect([scene.looks, scene.status?.activity?.listeningPorts]).toEqual([2, [3_000]])
 })
 
-test.each([
-  ['', ['start t2']],
-  ['/data/app.db is locked', []],
-])('a task starts beside its predecessor only after a new look (%s)', (volumeUse, underway) => {
+test('a leader of the previous release gets no second writer, and learns why', () => {
   const mounts = [{ ...emptyMount, type: 'volume' as const, source: 'data', target: '/data' }]
   const old = { ...PLAIN, spec: { ...emptyTaskSpec, container: { ...emptyContainerSpec, mounts } } }
   const scene = new Scene(old)
   scene.listen(80)
   scene.readAfter(3_000)
-  scene.seen = { ...scene.seen, volumeUse }
 
   scene.host.assign(
     change(5, 6, { updates: [after({ ...old, id: 't2' }, { needsFreeVolumes: true })] }),
   )
   scene.host.done('prepare t2')
+  scene.readAfter(10_000)
   expect(scene.host.underway()).toEqual([])
-  scene.readAfter(100)
-  expect(scene.host.underway()).toEqual(underway)
-  expect(scene.status?.activity?.volumeUse).toBe(volumeUse)
+  expect(scene.status?.activity?.volumeUse).toBe('it writes to a volume')
+
+  scene.host.assign(change(6, 7, { updates: [{ ...old, desiredState: 'shutdown' }] }))
+  scene.readAfter(60_000)
+  scene.host.done('stop t1')
+  expect(scene.host.underway()).toContain('start t2')
 })
 
 type Case = {

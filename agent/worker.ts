@@ -402,7 +402,7 @@ export class Worker {
       const record = withObservation(entry.record, seen)
       if (record !== entry.record) this.#update(entry, record)
     }
-    this.#observations.end(taskId, entry?.record, seen, nowMs)
+    this.#observations.end(taskId, entry?.record, nowMs)
   }
 
   exited(exit: Exit, wallMs: number): void {
@@ -568,11 +568,7 @@ export class Worker {
       if (step === undefined) return
       switch (step.kind) {
         case 'become':
-          if (
-            isAboutToStart(entry.record, step.record) &&
-            !(this.#mayWrite(entry) && this.#findsVolumesFree(entry, effects, now.nowMs))
-          )
-            return
+          if (isAboutToStart(entry.record, step.record) && !this.#mayWrite(entry)) return
           this.#update(entry, step.record)
           break
         case 'settle': {
@@ -691,6 +687,16 @@ export class Worker {
   #mayWrite({ record: { task } }: Entry): boolean {
     const names = listVolumeMounts(task).map(({ name }) => name)
     if (names.length === 0) return true
+    // A leader of the previous release leaves it to the node to keep two writers apart.
+    const isEarlier = ({ record }: Entry): boolean =>
+      record.task.serviceId === task.serviceId &&
+      record.task.slot === task.slot &&
+      (record.container === 'running' || record.status.state === 'starting') &&
+      listVolumeMounts(record.task).some(
+        ({ name, isWritable }) => isWritable && names.includes(name),
+      )
+    if (task.succession?.needsFreeVolumes && [...this.#entries.values()].some(isEarlier))
+      return false
     return this.#volumes.findHomes(task) !== undefined && !this.hasLateWriter(names)
   }
 
@@ -704,26 +710,6 @@ export class Worker {
             ({ name, isWritable }) => isWritable && names.includes(name),
           )),
     )
-  }
-
-  /**
-   * Returns whether the earlier tasks of the slot leave their volumes free, if the task depends on
-   * that. One that does not reports it, and the managers then stop it.
-   */
-  #findsVolumesFree({ record: { task } }: Entry, effects: WorkerEffect[], nowMs: number): boolean {
-    if (!task.succession?.needsFreeVolumes) return true
-    const names = listVolumeMounts(task).map(({ name }) => name)
-    return [...this.#entries.values()].every(({ record }) => {
-      const isEarlier = record.task.serviceId === task.serviceId && record.task.slot === task.slot
-      const mayRun = record.container === 'running' || record.status.state === 'starting'
-      const shares = (): boolean =>
-        listVolumeMounts(record.task).some(({ name }) => names.includes(name))
-      if (!isEarlier || !mayRun || !shares()) return true
-      const answer =
-        record.container === 'running' && this.#observations.checkVolumes(record, nowMs)
-      if (typeof answer === 'object') effects.push({ kind: 'look', look: answer })
-      return answer === true
-    })
   }
 
   #hasDrained(entry: Entry, nowMs: number): boolean {

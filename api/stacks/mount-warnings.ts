@@ -17,12 +17,12 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 
-/** `view` is the state after the request. `before` has the tasks that run now. */
+/** `view` is the state after the request. */
 export function listMountWarnings(
   view: View,
   services: readonly Service[],
   listImagePaths: (service: Service) => readonly string[],
-  before: View = view,
+  _before?: View,
 ): readonly string[] {
   const running = services.filter(({ spec }) => {
     const mode = spec?.mode
@@ -31,7 +31,7 @@ export function listMountWarnings(
   return [
     ...services.flatMap((service) => listUnkept(service, listImagePaths(service))),
     ...listStrayBinds(view, running),
-    ...running.flatMap((service) => listOverlaps(view, before, service)),
+    ...running.flatMap((service) => listOverlaps(view, service)),
   ]
 }
 
@@ -71,7 +71,7 @@ function isPinned(view: View, service: Service): boolean {
 }
 
 /** Replicas that share a mount write to it at once anyway, so the order adds no danger for them. */
-function listOverlaps(view: View, before: View, service: Service): readonly string[] {
+function listOverlaps(view: View, service: Service): readonly string[] {
   const { update, rollback, mode } = service.spec ?? {}
   const what = update?.order === 'start-first' ? 'an update' : 'a rollback'
   if (isJob(service) || ![update?.order, rollback?.order].includes('start-first')) return []
@@ -87,21 +87,13 @@ function listOverlaps(view: View, before: View, service: Service): readonly stri
       !mount.source.includes('.Task.ID') &&
       (isAlone || isSoleUser(service, mount)),
   )
-  // A volume whose files nobody holds, such as one for uploads, can have two writers.
-  const [use] = [...before.tasks.by('service', service.id)].flatMap(
-    ({ desiredState, status }) => (desiredState === 'running' && status?.activity?.volumeUse) || [],
-  )
   const places = [
-    ...new Set(use === undefined ? [] : volumes.map(({ source }) => `volume ${source}`)),
+    ...new Set(volumes.map(({ source }) => `volume ${source}`)),
     ...(isAlone ? listWrittenPaths(service) : []),
   ]
   if (places.length === 0) return []
-  const danger =
-    use === undefined
-      ? 'so use the order stop-first if that holds a database'
-      : `and ${use}: use the order stop-first, or its data may be damaged`
   return [
-    `with start-first, two tasks of ${nameOf(service)} write to ${places.join(' and ')} during ${what}, ${danger}`,
+    `with start-first, two tasks of ${nameOf(service)} write to ${places.join(' and ')} during ${what}, so use the order stop-first if its program keeps state there`,
   ]
 }
 

@@ -1,14 +1,11 @@
 /** Tests what plans and the table of protection say about an update that interrupts a service. */
 import { afterEach, expect, test } from 'vitest'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { judgeServices } from '../../manager/model/survival/survival.ts'
 import { withStatus } from '../../manager/model/task.ts'
-import { emptyTaskStatus } from '../../proto/gen/objects.ts'
-import { emptyProduction } from '../../proto/gen/production.ts'
+import { emptyActivity, emptyTaskStatus } from '../../proto/gen/objects.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const UPLOADS = 'volumes: [data:/data]'
-const LOCKED = '/data/index is locked'
 
 let swarm: StackSwarm
 afterEach(() => swarm.close())
@@ -20,16 +17,11 @@ function fileOf(image: string, web: string): string {
 /** Runs a first version, whose task listens. Returns what is said about the second one. */
 async function planSecond(
   web: string,
-  volumeUse: string,
-  statedVersion = CLUSTER_VERSION,
 ): Promise<{ readonly plan: string; readonly isWeakness: boolean }> {
   swarm = await StackSwarm.start()
   const { backend } = swarm.cli
   await swarm.deploy(fileOf('one', web))
-  const production = { ...emptyProduction, isOn: true, statedVersion }
-  for (const known of swarm.view().clusters.list())
-    backend.commit([{ kind: 'update', table: 'clusters', object: { ...known, production } }])
-  const activity = { listeningPorts: [80], volumeUse }
+  const activity = { ...emptyActivity, listeningPorts: [80] }
   for (const task of swarm.view().tasks.list()) {
     const object = withStatus(task, { ...emptyTaskStatus, state: 'running', activity }, 1)
     backend.commit([{ kind: 'update', table: 'tasks', object }])
@@ -43,12 +35,12 @@ async function planSecond(
 }
 
 test.each([
-  [UPLOADS, LOCKED, LOCKED, true],
-  ['volumes: [/srv/files:/data]', '', 'it can write to /srv/files on its host', true],
-  ['volumes: [data:/var/lib/mysql]', '', 'volume shop_data holds the files of MySQL', false],
-  ['deploy: { update_config: { order: stop-first } }', '', 'its order is stop-first', false],
-])('the plan announces the pause of %s', async (web, volumeUse, cause, isWeakness) => {
-  expect(await planSecond(web, volumeUse)).toEqual({
+  [UPLOADS, 'it writes to volume shop_data', false],
+  ['volumes: [/srv/files:/data]', 'it can write to /srv/files on its host', true],
+  ['volumes: [data:/var/lib/mysql]', 'volume shop_data holds the files of MySQL', false],
+  ['deploy: { update_config: { order: stop-first } }', 'its order is stop-first', false],
+])('the plan announces the pause of %s', async (web, cause, isWeakness) => {
+  expect(await planSecond(web)).toEqual({
     plan: expect.stringContaining(
       `note: an update of shop_web stops the old task first, because ${cause}`,
     ),
@@ -56,22 +48,24 @@ test.each([
   })
 })
 
-test.each([
-  [UPLOADS, '', CLUSTER_VERSION],
-  [`${UPLOADS}, deploy: { replicas: 2 }`, LOCKED, CLUSTER_VERSION],
-  [`${UPLOADS}, deploy: { update_config: { order: start-first } }`, '', CLUSTER_VERSION],
-  [UPLOADS, LOCKED, 0],
-])('nothing is said about %s (%j, settings of version %i)', async (web, volumeUse, version) => {
-  expect(await planSecond(web, volumeUse, version)).toEqual({
+test('the plan names the line that avoids the pause, unless the volume holds a database', async () => {
+  expect((await planSecond(UPLOADS)).plan).toContain('"order: start-first" in its update_config')
+  await swarm.close()
+  expect((await planSecond('volumes: [data:/var/lib/mysql]')).plan).not.toContain('start-first')
+})
+
+test.each(['', `${UPLOADS}, deploy: { replicas: 2 }`])('nothing is said about %j', async (web) => {
+  expect(await planSecond(web)).toEqual({
     plan: expect.not.stringMatching(/task first|start-first/),
     isWeakness: false,
   })
 })
 
-test('start-first gets a warning if the running task holds a file', async () => {
-  const web = `${UPLOADS}, deploy: { update_config: { order: start-first } }`
+test('start-first on a volume gets a warning, and no note of a pause', async () => {
+  const { plan } = await planSecond(`${UPLOADS}, deploy: { update_config: { order: start-first } }`)
 
-  expect((await planSecond(web, LOCKED)).plan).toContain(
-    `warning: with start-first, two tasks of shop_web write to volume shop_data during an update, and ${LOCKED}`,
+  expect(plan).toContain(
+    'warning: with start-first, two tasks of shop_web write to volume shop_data',
   )
+  expect(plan).not.toContain('task first')
 })

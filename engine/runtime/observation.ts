@@ -1,12 +1,11 @@
-/** A runtime reports a task's open ports and its use of volumes with these types. `agent/observations.ts` schedules the checks. */
+/** A runtime reports a task's open ports with these types. `agent/observations.ts` schedules the checks. */
 import type { Task } from '../../proto/gen/objects.ts'
 
 export type Look = {
   readonly task: Task
   /** The container's first process. */
   readonly pid: number
-  /** Whether to examine the task's writable volumes too. That can take some seconds. */
-  readonly includesVolumes: boolean
+  readonly includesVolumes: false
 }
 
 export type Observation = {
@@ -14,13 +13,8 @@ export type Observation = {
   readonly ports: readonly number[] | undefined
   /** The TCP ports that are open only on localhost. */
   readonly localPorts: readonly number[]
-  /** As in `Activity`. Undefined if the volumes were not examined. */
-  readonly volumeUse: string | undefined
+  readonly volumeUse?: string | undefined
 }
 
 /** The result of a look that could not tell anything. */
-export const NOTHING_OBSERVED: Observation = {
-  ports: undefined,
-  localPorts: [],
-  volumeUse: undefined,
-}
+export const NOTHING_OBSERVED: Observation = { ports: undefined, localPorts: [] }

@@ -11,10 +11,12 @@ import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import type { CodedMessage } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
+import { isHeldBack } from './cluster-version.ts'
 import { afterRollback } from './following/tag-failures.ts'
-import { isProduction } from './production.ts'
 import { findPreview } from './stack-settings/previews.ts'
 import { findStackName } from './stacks.ts'
+
+type OrderView = Pick<View, 'clusters' | 'stackSettings'>
 
 /**
  * Returns the status of the update to the service's current spec. Returns undefined if there has
@@ -59,34 +61,34 @@ export function findUpdateConfig(service: Service): UpdateConfig | undefined {
   return isRollback(findCurrentStatus(service)) ? spec?.rollback : spec?.update
 }
 
-/** Returns the settings that apply, with the order that the production settings choose. */
-export function getUpdateConfig(
-  view: Pick<View, 'clusters' | 'stackSettings'>,
-  service: Service,
-): UpdateConfig {
+/** Returns the settings that apply, with the default order if they name none. */
+export function getUpdateConfig(view: OrderView, service: Service): UpdateConfig {
   const own = findUpdateConfig(service)
   if (own !== undefined && own.order !== 'unset') return own
-  return { ...(own ?? DEFAULT_UPDATE), order: getDefaultOrder(view, service.spec) }
+  const order = getDefaultOrder(view, service.spec, service.stopsFirst)
+  return { ...(own ?? DEFAULT_UPDATE), order }
 }
 
 /**
- * Two tasks of a slot may run at once unless they would share files, a port or a device. The files of
- * volumes may turn out to be free (`succession/shared-volumes.ts`).
+ * Two tasks of a slot may run at once unless they would share files, a port or a device.
+ * `succession/shared-volumes.ts` makes an exception for replicas that share their volumes anyway.
  */
 export function getDefaultOrder(
-  view: Pick<View, 'clusters' | 'stackSettings'>,
+  view: OrderView,
   spec: ServiceSpec | undefined,
+  stopsFirst = false,
 ): 'start-first' | 'stop-first' {
   const isExclusive = listWrittenMounts(spec).length > 0 || findExclusiveUse(spec) !== undefined
-  return choosesOrder(view, spec) && !isExclusive ? 'start-first' : 'stop-first'
+  return choosesOrder(view, { spec, stopsFirst }) && !isExclusive ? 'start-first' : 'stop-first'
 }
 
-/** Returns whether the production settings choose the order of a service that names none. */
+/** Returns whether a service that names no order starts first where that is safe. */
 export function choosesOrder(
-  view: Pick<View, 'clusters' | 'stackSettings'>,
-  spec: ServiceSpec | undefined,
+  view: OrderView,
+  service: Pick<Service, 'spec' | 'stopsFirst'>,
 ): boolean {
-  return isProduction(view) && findPreview(view, findStackName({ spec })) === undefined
+  if (service.stopsFirst || isHeldBack(view, 'start-first')) return false
+  return findPreview(view, findStackName(service)) === undefined
 }
 
 /** Returns the writable mounts whose files outlive a task. */

@@ -15,9 +15,9 @@ import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-task.ts'
 import { hostPortsOf } from '../model/reservations.ts'
-import { mayShareVolumes, waitsForVolumes } from '../model/succession/shared-volumes.ts'
+import { mayShareVolumes } from '../model/succession/shared-volumes.ts'
 import { getState } from '../model/task.ts'
-import { getUpdateConfig } from '../model/update-status.ts'
+import { getUpdateConfig, listWrittenMounts } from '../model/update-status.ts'
 import { findLimitedVolume } from '../model/volumes/databases.ts'
 import type { View } from '../store/view.ts'
 import { shareHostNetwork } from './overlap.ts'
@@ -62,10 +62,10 @@ function countReplicas(view: View, service: Service, nodeId: string): number {
  * matching rule applies:
  * - No, if either task must never overlap with another (fencing).
  * - No, if both use the same node's host network.
- * - No, if the new task writes to a volume that allows only one writer, or waits for its files.
+ * - No, if the new task writes to a volume that allows only one writer.
  * - Yes, if the service uses start-first updates.
  * - Yes, if only the node changes, unless the service has a single replica with writable storage.
- * - Yes, if the production settings choose the order, and the old task leaves its volumes free.
+ * - Yes, if the service names no order, and several replicas already write to its volumes.
  * - Otherwise no.
  */
 export function mayRunBeside(
@@ -74,10 +74,10 @@ export function mayRunBeside(
   { before, after }: { readonly before: Task; readonly after: Task },
 ): boolean {
   if (isFenced(before) || isFenced(after) || shareHostNetwork(before, after)) return false
-  if (findLimitedVolume(view, after) !== undefined || waitsForVolumes(before, after)) return false
+  if (findLimitedVolume(view, after) !== undefined) return false
   const isMove = isLeaving(view, service, before) || isSameProgram(before, service)
   if (startsFirst(view, service) || (isMove && !hasOwnData(service))) return true
-  return !isMove && mayShareVolumes(view, service, before, after)
+  return !isMove && mayShareVolumes(view, service, before)
 }
 
 /**
@@ -88,9 +88,7 @@ export function mayRunBeside(
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}
   if (mode?.kind !== 'replicated' || getMostReplicas(spec) > 1) return false
-  return (spec?.task?.container?.mounts ?? []).some(
-    ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
-  )
+  return listWrittenMounts(spec).length > 0
 }
 
 function startsFirst(view: View, service: Service): boolean {

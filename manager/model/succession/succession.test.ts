@@ -1,10 +1,15 @@
 /** Tests that a replacement task inherits the old task's ports, and when it gets a deadline to listen on them. */
 import { expect, test } from 'vitest'
-import { emptyTaskStatus, emptyUpdateStatus, type Task } from '../../../proto/gen/objects.ts'
+import {
+  emptyActivity,
+  emptyTaskStatus,
+  emptyUpdateStatus,
+  type Task,
+} from '../../../proto/gen/objects.ts'
 import { service, storeWith, task } from '../../../test/build.ts'
 import { LISTEN_WITHIN_MS, withSuccession } from './succession.ts'
 
-const activity = { listeningPorts: [80], volumeUse: '' }
+const activity = { ...emptyActivity, listeningPorts: [80] }
 const WEB = { ...service({ id: 'web' }), specVersion: 2 }
 const OLD: Task = {
   ...task({ id: 'old', serviceId: 'web', nodeId: 'n1' }),

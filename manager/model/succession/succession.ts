@@ -10,7 +10,7 @@ import type { View } from '../../store/view.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
 import { findCurrentStatus, isRollback, listWrittenMounts } from '../update-status.ts'
-import { findSharingObstacle, sharesIfFree } from './shared-volumes.ts'
+import { mayShareVolumes } from './shared-volumes.ts'
 
 export const LISTEN_WITHIN_MS: number = 5 * MINUTE_MS
 /** A version that has the data to itself may be migrating it, and must not be stopped lightly. */
@@ -30,10 +30,10 @@ export function withSuccession(
     ? listDeclaredPorts(before)
     : (before.succession?.declaredPorts ?? [])
   const succession = {
+    ...emptySuccession,
     listeningPorts,
     declaredPorts: listeningPorts.length > 0 ? declaredPorts : [],
     listenWithinMs: mustListen(service, task, before) ? getLimitMs(view, service, before) : 0,
-    needsFreeVolumes: !task.canary && sharesIfFree(view, service),
   }
   return isEqual(succession, emptySuccession) ? task : { ...task, succession }
 }
@@ -46,9 +46,8 @@ function mustListen(service: Service, task: Task, before: Task): boolean {
 }
 
 function getLimitMs(view: View, service: Service, before: Task): number {
-  const isBeside =
-    service.spec?.update?.order === 'start-first' ||
-    (sharesIfFree(view, service) && findSharingObstacle(view, service, before) === undefined)
+  const isBeside = (): boolean =>
+    service.spec?.update?.order === 'start-first' || mayShareVolumes(view, service, before)
   const writes = listWrittenMounts(service.spec).length > 0
-  return writes && !isBeside ? MIGRATE_WITHIN_MS : LISTEN_WITHIN_MS
+  return writes && !isBeside() ? MIGRATE_WITHIN_MS : LISTEN_WITHIN_MS
 }
