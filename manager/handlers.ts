@@ -32,7 +32,6 @@ import { checkPortCount, withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { isScheduled } from './model/mode.ts'
 import { checkObjectSizes, checkTaskBytes } from './model/object-size.ts'
-import { hasSafeguards } from './model/production.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
 import { handleRouteVerdict } from './notify/route-verdict.ts'
@@ -98,7 +97,6 @@ import { handleServiceFollow } from './tags/requests.ts'
 import { withTagFollowings } from './tags/user-changes.ts'
 import { handleRouteTroubles, withVerification } from './verification/requests.ts'
 import { newVerificationReconciler } from './verification/verifier.ts'
-import { refuseUnsupported } from './versions.ts'
 import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
 import { newVolumeReconciler } from './volumes/volumes.ts'
@@ -112,10 +110,8 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
-  // An administrator's existing deployments must keep working, so these limits wait for the safeguards.
-  const isStrict = (token !== undefined && token.role !== 'admin') || hasSafeguards(view)
-  if (isStrict) checkPortCount(view, own)
-  checkTaskBytes(view, own, isStrict)
+  checkPortCount(view, own)
+  checkTaskBytes(view, own)
   const changes = withPreviews(view, own, context.random)
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
@@ -133,8 +129,6 @@ function findToken(view: View, { body }: WriteRequest): Token | undefined {
 
 function dispatch(view: View, request: WriteRequest, context: HandlerContext): Handled {
   const { body } = request
-  const unspoken = refuseUnsupported(view, request)
-  if (unspoken !== undefined) throw unspoken
   switch (body?.kind) {
     case 'serviceCreate':
       return withMirrorPorts(view, handleServiceCreate(view, body.serviceCreate, context))
