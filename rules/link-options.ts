@@ -67,7 +67,7 @@ export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOpti
 
 /**
  * Like `parseLinkOptions`, but returns the defaults if an option is invalid. A node uses this,
- * because an older manager may have accepted such an option.
+ * because a stored spec may have such an option.
  */
 export function parseStoredLinkOptions(options: ReadonlyMap<string, string>): LinkOptions {
   try {

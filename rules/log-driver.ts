@@ -15,11 +15,7 @@ import { findFlag, parseLogTarget, TARGET_OPTIONS } from './log-target.ts'
 export type LogLimits = { readonly fileBytes: number; readonly fileCount: number }
 
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
-/**
- * The log file limits for the `none` log driver. A file size of 0 tells the log writer to store
- * nothing. Given that size, older log writers empty the file after every write, with the same
- * result.
- */
+/** The limits for the `none` log driver. A file size of 0 tells the log writer to store nothing. */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
 /**

@@ -1,14 +1,3 @@
-/**
- * Checks the daemon's regular expressions for catastrophic backtracking (ReDoS). One long string
- * from a client, an image or a registry could otherwise block the thread. For example, `/\/+$/`
- * takes minutes for a million slashes.
- *
- * The test runs each expression on long strings. Each string repeats a fragment that matches, then
- * ends with a character that does not.
- * A slow part may come only after a certain start, so scslre also looks for repetitions that can
- * match the same characters.
- */
-import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createContext, Script } from 'node:vm'
@@ -161,10 +150,9 @@ describe('regular expressions', () => {
     },
   )
 
-  test('the test finds the slow line of S3 credentials in the last release', () => {
-    const name = '2745ba0:engine/volumes/backup/credentials.ts'
-    const source = execFileSync('git', ['show', name], { cwd: ROOT, encoding: 'utf8' })
-    const line = listExpressions(source).filter(({ pattern }) => pattern.includes('export'))
+  test('the test finds a slow line of S3 credentials', () => {
+    const source = String.raw`const LINE = /^(?:export\s+)?(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s"']*))(?:\s+#.*)?$/`
+    const line = listExpressions(source)
 
     expect(line.map(findSharedCharacter)).toEqual([expect.stringMatching(/^\s$/)])
   })

@@ -7,7 +7,6 @@ import {
   type RouterCertificate,
   type RouterSettings,
 } from '../proto/gen/routes.ts'
-import { closeToOlderRouters } from '../rules/routes/login.ts'
 import { parseRoute } from '../rules/routes/parse-route.ts'
 
 export type RouteWorld = {
@@ -26,7 +25,7 @@ export function route(text: string, part: Partial<Route> = {}): Route {
     ...each,
     serviceId: each.service === 'missing' ? '' : each.service,
   }))
-  return closeToOlderRouters({ ...parsed, logins, ...part })
+  return { ...parsed, logins, ...part }
 }
 
 export function routeTable(world: RouteWorld): RouteTable {

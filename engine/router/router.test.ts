@@ -358,3 +358,9 @@ test("a login changes no section that another route's requests pass", () => {
     'backend auth',
   ])
 })
+
+test('a route with a login is served if a manager of the previous version has marked it', () => {
+  const marked = route('a.test,login=auth:80', { denied: ['older routers'] })
+
+  expect(planRoutes(routeTable({ services: { web: [marked] } })).faults).toEqual([])
+})

@@ -2,8 +2,7 @@
  * Parses the registry credentials that Docker clients send in the X-Registry-Auth header as
  * base64url-encoded JSON. Credentials must never appear in a log or an error message.
  *
- * Managers add the members `fallbacks` and `optional` for the swarm's logins. Older nodes ignore
- * them.
+ * Managers add the members `fallbacks` and `optional` for the swarm's logins.
  */
 import { refusal } from '../errors.ts'
 import { isObject, type JsonObject, objectAt, objectsAt, parseJson, textAt } from '../json/json.ts'

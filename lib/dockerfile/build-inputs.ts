@@ -1,8 +1,7 @@
 /**
  * The format in which `tsswarm` sends build secrets to `POST /build`. They are too large for a
  * header, and the archive is written to disk. So the body starts with one line of JSON, and the
- * archive follows. The parameter `remote` announces the line, because older nodes refuse an
- * unknown value there and thus never build without the secrets.
+ * archive follows. The parameter `remote` announces the line.
  */
 import { SECRET_BYTES_MAX } from '../docker/limits.ts'
 import { refusal } from '../errors.ts'

@@ -119,11 +119,8 @@ describe('the ingress network', () => {
     expect(desk.settle()).toBe(0)
   })
 
-  test.each([
-    ['avoids a route of a node', { routes: ['10.255.0.0/16'] }, ['10.254.252.0/22']],
-    ['waits for a node that is too old to follow', { version: 4 }, []],
-  ])('%s', (_, description, added) => {
-    const nodes = [host('n1', description)]
+  test('avoids a route of a node', () => {
+    const nodes = [host('n1', { routes: ['10.255.0.0/16'] })]
     const desk = open([NEW_INGRESS], nodes, newTasks(300, { serviceAnnotations: ROUTED }))
 
     schedule(desk, (each) => withState(each, 'assigned'))
@@ -133,7 +130,7 @@ describe('the ingress network', () => {
         .get('ingress')
         ?.ipam.slice(1)
         .map(({ subnet }) => subnet),
-    ).toEqual(added)
+    ).toEqual(['10.254.252.0/22'])
   })
 })
 

@@ -97,7 +97,7 @@ test('nodes that cannot send images are left out', () => {
   const { nodes, tasks } = viewOf(states)
   const changed = [...nodes.list()].map((each) => {
     if (each.id === 'n2') return newNode('n2', { status: { state: 'down', addr: '10.0.0.2' } })
-    // Node n3 runs an older version of tsswarm, which cannot send images to other nodes.
+    // Node n3 does not send images to other nodes.
     return each.id === 'n3' ? newNode('n3', { description: { imagePort: 0 } }) : each
   })
   const view = storeWith({ nodes: changed, tasks: [...tasks.list()] }).view()

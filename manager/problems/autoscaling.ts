@@ -28,7 +28,7 @@ export function findAutoscalingProblems({ view }: Facts): readonly Problem[] {
           severity: 'warning',
           follows: away.map((node) => keyOfNode(node.id)),
           title: `service ${name} cannot shrink, because figures are missing`,
-          fix: 'repair or upgrade the node, which needs the containerd runtime to report; if it stays down, drain or remove it',
+          fix: 'repair the node, which needs the containerd runtime to report; if it stays down, drain or remove it',
         },
       ]
     },

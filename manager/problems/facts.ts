@@ -19,7 +19,7 @@ export type Reports = {
   /** The ID of this manager's node, and its own connections. */
   readonly nodeId: string
   readonly raft: RaftHealth
-  /** The last report of each node, by its ID. Older versions send none. */
+  /** The last report of each node, by its ID. */
   readonly hosts: ReadonlyMap<string, Host>
   /** Keeps a search for a caller away from the objects that are set aside. */
   readonly runner?: Pick<Runner, 'spare'> | undefined

@@ -21,7 +21,7 @@ export function findImageProblems({ view }: Facts): readonly Problem[] {
       fix:
         takers.length > 0
           ? "it is being copied to a second node: if this warning stays, see the leader's log"
-          : 'a copy needs two ready nodes with this version, free disk space and image-exchange on',
+          : 'a copy needs two ready nodes with free disk space and image-exchange on',
       follows: holders.map(({ id }) => keyOfNode(id)),
       delayMs: WARNING_DELAY_MS,
     }))

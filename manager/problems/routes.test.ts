@@ -51,16 +51,15 @@ test('a swarm without routes, or with a good one, has no problem', () => {
   expect([...examine({ services: [] }), ...examine({})]).toEqual([])
 })
 
-test("the API's host needs a certificate, and routers of this version", () => {
+test("the API's host needs a certificate", () => {
   const routings = [{ ...emptyRouting, id: 'r', spec: { ...emptyRoutingSpec, apiHost: HOST } }]
-  const on = (version: number, certificates: readonly HostCertificate[]): string => {
-    const nodes = [node({ id: 'n1', description: { version, router: { error: '' } } })]
+  const on = (certificates: readonly HostCertificate[]): string => {
+    const nodes = [node({ id: 'n1', description: { router: { error: '' } } })]
     return judge({ services: [], routings, nodes, certificates }).join()
   }
 
-  expect(on(5, [])).toBe('')
-  expect(on(4, [])).toContain('the host of the API needs a newer tsswarm')
-  expect(on(5, [failedCertificate(HOST, 'no address')])).toContain(`no certificate for ${HOST}`)
+  expect(on([])).toBe('')
+  expect(on([failedCertificate(HOST, 'no address')])).toContain(`no certificate for ${HOST}`)
 })
 
 test('very many routers are a warning, unless the settings ask for them', () => {

@@ -115,7 +115,7 @@ function checkNewPorts(before: View, after: View, { id, spec }: Service): void {
   const ports = reports.find(({ length }) => length > 0) ?? []
   for (const route of listRoutes(after, spec)) {
     const former = known.find((each) => getRouteKey(each) === getRouteKey(route))
-    // A task of an older version reports no ports, so their absence only keeps a route from losing one.
+    // A task may have reported no ports, so their absence only keeps a route from losing one.
     const isDoomed = former === undefined ? ports.length > 0 : !needsExposedPort(former)
     const problem = isDoomed && findPortProblem(route, ports)
     if (problem) throw refusal(problem)

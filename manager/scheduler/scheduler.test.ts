@@ -140,7 +140,7 @@ describe('scheduler explains why no node fits a task', () => {
       'no suitable node (unsupported platform on 1 node)',
     ],
     [
-      'a macvlan network, which nodes of an older version do not know',
+      'a macvlan network, for which nodes lack the driver',
       [ready('n1')],
       { networks: [{ networkId: 'lan', addresses: [] }] },
       'no suitable node (missing plugin on 1 node)',

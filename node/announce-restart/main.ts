@@ -1,7 +1,7 @@
 /**
  * Announces the return of a daemon that has been stopped, and puts its fences off (`announce.ts`).
- * `deploy/install.sh` and `cli/upgrade/trial-script.ts` run it, because a daemon of an older
- * release, or a broken one, does not do that itself.
+ * `deploy/install.sh` and `cli/upgrade/trial-script.ts` run it, because a broken daemon does not do
+ * that itself.
  *
  *     main.js PID SECONDS
  *

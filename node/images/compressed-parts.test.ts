@@ -10,18 +10,16 @@ const TEXT = Buffer.from('a line of a program\n'.repeat(500))
 const NOISE = randomBytes(10_000)
 
 test.each([
-  { name: 'text', chunks: [TEXT, TEXT], accepts: true, compressed: 2 },
-  { name: 'text for a node of a released version', chunks: [TEXT], accepts: false, compressed: 0 },
-  { name: 'noise', chunks: [NOISE, NOISE], accepts: true, compressed: 0 },
+  { name: 'text', chunks: [TEXT, TEXT], compressed: 2 },
+  { name: 'noise', chunks: [NOISE, NOISE], compressed: 0 },
   {
     name: 'text after noise',
     chunks: [NOISE, ...Array(17).fill(TEXT)],
-    accepts: true,
     compressed: 2,
   },
-])('$name has $compressed compressed messages', async ({ chunks, accepts, compressed }) => {
+])('$name has $compressed compressed messages', async ({ chunks, compressed }) => {
   const parts: ImagePart[] = []
-  for await (const part of compressParts(Readable.from(chunks), accepts)) parts.push(part)
+  for await (const part of compressParts(Readable.from(chunks))) parts.push(part)
 
   expect(parts.filter(({ zstd }) => zstd)).toHaveLength(compressed)
   const received = Buffer.concat(await Promise.all(parts.map(decompressPart)))

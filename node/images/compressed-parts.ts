@@ -17,9 +17,8 @@ const SKIPPED_PARTS = 15
 
 export async function* compressParts(
   chunks: AsyncIterable<Uint8Array>,
-  acceptsZstd: boolean,
 ): AsyncGenerator<ImagePart, void> {
-  let skipped = acceptsZstd ? 0 : Infinity
+  let skipped = 0
   for await (const data of chunks) {
     const packed = skipped-- > 0 ? data : await promisify(zstdCompress)(data, FAST)
     const zstd = packed.length < 0.9 * data.length

@@ -99,8 +99,7 @@ export class ImageReader implements ImagePeers {
         { image, error: String(error) },
         'could not ask a manager which nodes have the image',
       )
-      // With managers of an older version, images come only from registries.
-      return { peers: [], isUnknown: !isCode(error, 'unimplemented') }
+      return { peers: [], isUnknown: true }
     }
   }
 

@@ -91,11 +91,11 @@ export class ImageServer {
         'permission-denied',
         `node ${nodeId} has no task with the image ${request.image}`,
       )
-    const { refused: isRefused, holder: isHolder, acceptsZstd, ...others } = request
+    const { refused: isRefused, holder: isHolder, acceptsZstd: _accepts, ...others } = request
     const part = { ...others, isRefused, isHolder }
     const options = { hasCredentials: credentials && !isRefused, signal: call.signal }
     for await (const event of this.#options.sharing.read(part, options))
-      if (event.kind === 'found') await this.#send(event, stream, acceptsZstd)
+      if (event.kind === 'found') await this.#send(event, stream)
       else await stream.send({ ...emptyImagePart, progress: event.progress })
   }
 
@@ -107,7 +107,6 @@ export class ImageServer {
       isUnpublished = false,
     }: Extract<ImagePartEvent, { readonly kind: 'found' }>,
     stream: ServerStream<ImagePart>,
-    acceptsZstd: boolean,
   ): Promise<void> {
     if (this.#transfers >= TRANSFERS_MAX) {
       // Close the `chunks` generator so that it closes the image file.
@@ -123,7 +122,7 @@ export class ImageServer {
     this.#transfers += 1
     try {
       await stream.send({ ...emptyImagePart, digest, mediaType, unpublished: isUnpublished })
-      for await (const part of compressParts(chunks, acceptsZstd)) await stream.send(part)
+      for await (const part of compressParts(chunks)) await stream.send(part)
     } finally {
       this.#transfers -= 1
       await chunks.return()

@@ -80,10 +80,7 @@ export class LogBroker implements LoopPart {
     // The log request id is unknown, because either the client disconnected or the agent made it
     // up. End the stream the same way in both cases, so that agents cannot probe for valid ids.
     if (taskIds === undefined || reader === undefined) return
-    const isOlder = start?.kind === 'start' && !start.start.canSearch
-    this.#step({ kind: 'started', ask, isOlder })
-    // An older agent would send all lines instead of the matching ones.
-    if (this.#logs.findRequested(ask, nodeId) === undefined) return
+    this.#step({ kind: 'started', ask })
     try {
       for await (const { body } of { [Symbol.asyncIterator]: () => stream }) {
         if (!this.#readers.has(subscriptionOf(ask))) return

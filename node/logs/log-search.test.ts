@@ -46,16 +46,15 @@ function search(grep: string, follow = false) {
       events.push(event.kind === 'line' ? String(Buffer.from(event.line.text)) : event.message)
   })()
   /** Sends one line for each task. Its text is the task's ID, and its time is the ID's length. */
-  const answer = (key: string, canSearch: boolean, ...taskIds: readonly string[]) => {
+  const answer = (key: string, ...taskIds: readonly string[]) => {
     const { id = '', kept } = asks.get(key) ?? {}
     async function* say(): AsyncGenerator<LogMessage> {
-      yield { body: { kind: 'start', start: { subscriptionId: id, nodeId: '', canSearch } } }
+      yield { body: { kind: 'start', start: { subscriptionId: id, nodeId: '', canSearch: true } } }
       for (const taskId of taskIds) {
         const lines = [{ ...emptyLogLine, timestampMs: taskId.length, text: Buffer.from(taskId) }]
         yield { body: { kind: 'lines', lines: { taskId, lines, origin: kept && ORIGIN } } }
       }
-      if (canSearch || !kept)
-        yield { body: { kind: 'end', end: { taskId: kept ? '' : 't1', error: '' } } }
+      yield { body: { kind: 'end', end: { taskId: kept ? '' : 't1', error: '' } } }
     }
     return broker.publish(key.slice(0, 2), say())
   }
@@ -67,8 +66,8 @@ test('every node is asked for its kept logs, and silent ones are named', async (
   await expect.poll(() => [...asks.keys()]).toEqual(['n1', 'n1 kept', 'n2 kept'])
   expect(asks.get('n1 kept')).toMatchObject({ grep: 't', kept: { exceptTaskIds: ['t1'] } })
 
-  await answer('n1', true, 't1')
-  await answer('n1 kept', true, 't', 'third')
+  await answer('n1', 't1')
+  await answer('n1 kept', 't', 'third')
   broker.round({ monotonicMs: 10_000, wallMs: 0, isOver: () => false })
   await done
 
@@ -79,27 +78,10 @@ test('a node cannot pass off its lines as those of another node’s task', async
   const { asks, events, done, answer } = search('t')
   await expect.poll(() => asks.size).toBe(3)
 
-  await answer('n2 kept', true, 't1', 'a,b=c', 'own')
-  await Promise.all([answer('n1', true), answer('n1 kept', true), done])
+  await answer('n2 kept', 't1', 'a,b=c', 'own')
+  await Promise.all([answer('n1'), answer('n1 kept'), done])
 
   expect(events.slice(0, -1)).toEqual(['own'])
-})
-
-test.each([
-  ['t', ['node n3 is not available, node n1 cannot search until it is upgraded']],
-  ['', ['t1', 'node n3 is not available']],
-])('an older node’s lines are used only without a filter (%j)', async (grep, expected) => {
-  const { asks, events, done, answer } = search(grep)
-  await expect.poll(() => asks.size).toBe(3)
-
-  await Promise.all([
-    answer('n1', false, 't1'),
-    answer('n1 kept', false),
-    answer('n2 kept', true),
-    done,
-  ])
-
-  expect(events).toEqual(expected)
 })
 
 test('a follower is warned at once, and kept logs are read only once', async () => {
@@ -107,18 +89,12 @@ test('a follower is warned at once, and kept logs are read only once', async () 
   await expect.poll(() => asks.size).toBe(3)
   expect([...asks.values()].map(({ follow }) => follow)).toEqual([true, false, false])
 
-  await Promise.all([answer('n1', false, 't1'), answer('n1 kept', false)])
+  await Promise.all([answer('n1'), answer('n1 kept')])
   asks.clear()
   for (const monotonicMs of [10_000, 20_000])
     broker.round({ monotonicMs, wallMs: 0, isOver: () => false })
 
-  await expect
-    .poll(() => events)
-    .toEqual([
-      'node n3 is not available',
-      'node n1 cannot search until it is upgraded',
-      'node n2 is not available',
-    ])
+  await expect.poll(() => events).toEqual(['node n3 is not available', 'node n2 is not available'])
   expect(asks.size).toBe(0)
   broker.close()
   await done

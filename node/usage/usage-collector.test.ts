@@ -17,7 +17,7 @@ import { newStreamPair } from '../io/stream-pair.ts'
 import { OPENED_PER_CHECK_MAX, OPENING_MAX } from './node-followers.ts'
 import { UsageCollector } from './usage-collector.ts'
 
-const ready = (id: string): Node => node({ id, description: { version: 3 } })
+const ready = (id: string): Node => node({ id, description: {} })
 
 /**
  * Creates a UsageCollector with fake nodes. Connecting to a node whose id starts with `mute` hangs
@@ -27,20 +27,23 @@ function newWorld(nodes: readonly Node[]) {
   const world = { view: storeWith({ nodes }).view() }
   const asked: string[] = []
   const streams: ClientStream<ToContainer, FromContainer>[] = []
-  const collector = new UsageCollector({
-    view: () => world.view,
-    random: newSeededRandom('usage'),
-    log: silentLog,
-    figures: new Figures(),
-    listRoutes: () => [],
-    open: async (nodeId) => {
-      asked.push(nodeId)
-      if (nodeId.startsWith('mute')) await new Promise(() => undefined)
-      const { near, far } = newStreamPair<FromContainer, ToContainer>()
-      streams.push(far)
-      return { ...near, close: () => near.cancel() }
+  const collector = new UsageCollector(
+    {
+      view: () => world.view,
+      random: newSeededRandom('usage'),
+      log: silentLog,
+      figures: new Figures(),
+      listRoutes: () => [],
+      open: async (nodeId) => {
+        asked.push(nodeId)
+        if (nodeId.startsWith('mute')) await new Promise(() => undefined)
+        const { near, far } = newStreamPair<FromContainer, ToContainer>()
+        streams.push(far)
+        return { ...near, close: () => near.cancel() }
+      },
     },
-  })
+    () => undefined,
+  )
   const round = async (monotonicMs: number): Promise<void> => {
     collector.round({ monotonicMs, wallMs: monotonicMs })
     await settle()
@@ -48,10 +51,9 @@ function newWorld(nodes: readonly Node[]) {
   return { world, asked, streams, collector, round }
 }
 
-test('a manager records the reports of ready nodes, and does not ask older nodes', async () => {
-  const old = node({ id: 'old', description: { version: 2 } })
-  const down = node({ id: 'down', description: { version: 3 }, status: { state: 'down' } })
-  const { asked, streams, collector, round } = newWorld([ready('a'), old, down])
+test('a manager records the reports of ready nodes, and asks no others', async () => {
+  const down = node({ id: 'down', description: {}, status: { state: 'down' } })
+  const { asked, streams, collector, round } = newWorld([ready('a'), down])
   await round(0)
 
   const nodeUsage = { ...emptyNodeUsage, millicores: 2_000 }

@@ -27,20 +27,20 @@ export class UsageCollector {
   /** The reports about a node's health come on the same stream, and go to `onHealth`. */
   constructor(
     options: UsageCollectorOptions,
-    onHealth?: (nodeId: string, health: HostHealth) => void,
+    onHealth: (nodeId: string, health: HostHealth) => void,
   ) {
     this.#options = options
     this.#followers = new NodeFollowers(options, {
       name: 'resource usage',
       request: {
         kind: 'followNodeUsage',
-        followNodeUsage: { wantsHealth: onHealth !== undefined },
+        followNodeUsage: { wantsHealth: true },
       },
       silenceMs: REPORT_LIFE_MS,
       retry: { baseMs: 4_000, maxMs: 120_000 },
       listNodes: (view) => [...view.nodes.list()].filter((node) => node.description !== undefined),
       take: (nodeId, body, nowMs) => {
-        if (body.kind === 'hostHealth') onHealth?.(nodeId, body.hostHealth)
+        if (body.kind === 'hostHealth') onHealth(nodeId, body.hostHealth)
         if (body.kind !== 'nodeUsage') return body.kind === 'hostHealth'
         this.history.report(nodeId, body.nodeUsage, nowMs)
         options.figures.addUsage(nodeId, body.nodeUsage.tasks, nowMs)

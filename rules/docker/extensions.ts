@@ -3,7 +3,7 @@
  * writers in `api` use the same types, and `api/shape/extensions.test.ts` ties those of specs to
  * their shapes. Docker's own fields are read with `lib/json/json.ts`.
  *
- * Each extension is optional, because Docker and earlier releases do not send it. Like a reply of
+ * Each extension is optional, because Docker does not send it. Like a reply of
  * `/tsswarm/v1`, an extension that is present is trusted to have its type.
  */
 import { type Json, objectAt } from '../../lib/json/json.ts'
@@ -54,8 +54,7 @@ export type FollowingJson = {
   readonly Owner: string
   readonly State: TagRow['State']
   readonly Message: string
-  /** Earlier releases do not send it. */
-  readonly HeldBy?: 'update' | 'failure' | 'nothing'
+  readonly HeldBy: 'update' | 'failure' | 'nothing'
   readonly Checking: boolean
   readonly Deployed: string
   readonly Failed: readonly {

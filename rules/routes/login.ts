@@ -1,6 +1,6 @@
 /**
- * Reads the option `login` of a route (docs/logins.md), and keeps routers of older releases from
- * serving such a route. `engine/router/login.ts` has the router's part.
+ * Reads the option `login` of a route (docs/logins.md). `engine/router/login.ts` has the router's
+ * part.
  */
 import { SERVICE_NAME } from '../../lib/docker/names.ts'
 import { refusal } from '../../lib/errors.ts'
@@ -12,7 +12,7 @@ const HEADERS_MAX = 20
 /** A login service must not replace what the router knows about a request. */
 const ROUTER_HEADER =
   /^(?:host|expect|set.cookie|forwarded|x.real.ip|x.forwarded.(?:for|proto|host|port|prefix))$/
-/** This is no subnet, so every router that knows no logins refuses a route that denies it. */
+/** During an upgrade, the other managers deny this in each route with a login. It is no subnet. */
 const OLDER_ROUTERS = 'older routers'
 
 /** Reads `SERVICE:PORT[/PATH]`. */
@@ -48,12 +48,7 @@ export function formatLogin({ service, port, path }: RouteLogin): string {
   return `${service}:${port}${path}`
 }
 
-/** An older router would ignore the logins. With this mark, it answers 503 for the route. */
-export function closeToOlderRouters(route: Route): Route {
-  return route.logins.length === 0 ? route : { ...route, denied: [...route.denied, OLDER_ROUTERS] }
-}
-
-/** Removes the mark of `closeToOlderRouters`. */
+/** Removes the mark from a route with a login. */
 export function reopenRoute(route: Route): Route {
   if (route.logins.length === 0) return route
   return { ...route, denied: route.denied.filter((each) => each !== OLDER_ROUTERS) }

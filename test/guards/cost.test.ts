@@ -1,9 +1,9 @@
 /** Runs the search of `cost.ts`. */
 import { expect, test } from 'vitest'
 import { withDefinition } from '../engine-checks.ts'
-import { callReleased } from '../released-code.ts'
 import { findCostly } from './cost.ts'
 import { listGrowths } from './growths.ts'
+import { callWithBug } from './planted.ts'
 
 test.each([...new Set(listGrowths().map(({ operation }) => operation))])(
   'the cost of %s grows with its input',
@@ -14,13 +14,17 @@ test.each([...new Set(listGrowths().map(({ operation }) => operation))])(
   },
 )
 
-test('the search finds the service with many volumes that stalls the last release', async () => {
+test('the search finds a control loop that stalls', async () => {
+  const bug = {
+    name: 'a slow step',
+    file: 'manager/allocator/network-changes.ts',
+    search: 'const isDue =',
+    replacement:
+      'for (const start = process.cpuUsage(); view.services.size > 0 && process.cpuUsage(start).user < 2.5e6; );\nconst isDue =',
+  }
   const name = 'POST /services/create TaskTemplate.ContainerSpec.Mounts volumes'
 
-  // The search ends at its first finding. The largest size takes minutes, and is only for fast machines.
-  const sizes = [10, 60, 120, 250]
-
-  const found = await callReleased(new URL('./cost.ts', import.meta.url), 'findCostly', name, sizes)
+  const found = await callWithBug(bug, new URL('./cost.ts', import.meta.url), 'findCostly', name)
 
   expect(found).toEqual([expect.stringMatching(/ takes \d+ ms/)])
 })

@@ -1,9 +1,9 @@
 /** Tests that a name has one owner, and that no scope takes what the others need. */
 import { expect, test } from 'vitest'
 import { member } from '../api-client.ts'
-import { callReleased } from '../released-code.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../token-world.ts'
 import { findSharedNames } from './owners.ts'
+import { callWithBug } from './planted.ts'
 
 const A = { Role: 'deploy', Stacks: ['a'] }
 
@@ -57,14 +57,17 @@ test.each([
   expect(reply.status, reply.text).toBe(status)
 })
 
-test('the search finds the secrets and the login that the last release gives away', async () => {
-  expect(await callReleased(new URL('./owners.ts', import.meta.url), 'findSharedNames')).toEqual(
-    expect.arrayContaining([
-      'secret against a label (intruder, administrator): intruder and administrator',
-      'secret against a stack with a shorter name (intruder, administrator): intruder and administrator',
-      'stack with its login against a label (token, intruder, owner): intruder and owner',
-    ]),
-  )
+test('the search finds a token that takes the name of another stack', async () => {
+  const bug = {
+    name: 'no reserved names',
+    file: 'manager/requests/claimed-names.ts',
+    search: 'newForeignStackFinder(before, caller)(name)',
+    replacement: 'undefined',
+  }
+
+  const found = await callWithBug(bug, new URL('./owners.ts', import.meta.url), 'findSharedNames')
+
+  expect(found).toContain('service against a label (token, intruder, owner): intruder')
 })
 
 test("Docker's client cannot deploy into a secret that a removed token has planted", async () => {

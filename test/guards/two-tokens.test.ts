@@ -1,18 +1,26 @@
-/** Proves that the search of `two-tokens.fuzz.test.ts` finds the faults of a release that has some. */
+/** Proves that the search of `two-tokens.fuzz.test.ts` finds planted bugs. */
 import { expect, test } from 'vitest'
-import { callRelease } from '../released-code.ts'
+import { type Bug, callWithBug } from './planted.ts'
 import { ALL_STACKS } from './two-tokens/owners.ts'
 import type { Wanted } from './two-tokens/search.ts'
 
 const SEARCH = new URL('./two-tokens/search.ts', import.meta.url)
-const KNOWN: readonly Wanted[] = [
+const KNOWN: readonly (Bug & Wanted)[] = [
   // The administrator deploys a token's variable, which mounts a folder of the host.
   {
+    name: 'variables without writers',
+    file: 'manager/model/stack-settings/writers.ts',
+    search: 'return decodeWriters(revisions[0].variables, revisions[0].writers)',
+    replacement: 'return new Map()',
     fault: '^admin: .* => escapes: .* has /etc',
     commands: ['^ann: stack env update shop DATA=/etc', '^admin: stack deploy .* shop .*\\{DATA'],
   },
   // A token takes a further host of a certificate that the route `*` serves.
   {
+    name: 'certificates without claims',
+    file: 'manager/model/claims/hosts.ts',
+    search: ': listCertified(host)',
+    replacement: ': []',
     fault: '^bob: .* => answers: .* takes (two.other|acme.tenants).test\\S* from \\S+ \\*$',
     commands: [
       ...ALL_STACKS.map((stack) => `stack deploy .* ${stack} `),
@@ -23,8 +31,6 @@ const KNOWN: readonly Wanted[] = [
   },
 ]
 
-test('the search finds that ef670a8 gives a token the host, and the hosts of a certificate', async () => {
-  const found = await callRelease('ef670a8', SEARCH, 'findKnown', KNOWN)
-
-  expect(found).toEqual(KNOWN.map(({ fault }) => fault))
+test.each(KNOWN)('the search finds $name', async (known) => {
+  expect(await callWithBug(known, SEARCH, 'findKnown', [known])).toEqual([known.fault])
 })

@@ -66,7 +66,7 @@ export async function dropBlockSnapshot(
     using monitor = await daemon.connect()
     await monitor.dropExport('fuse-view')
     for (const node of ['view', 'moment']) await monitor.dropNode(node)
-    // An older release has made the snapshot without a middle.
+    // A server that has outlived several upgrades may have a snapshot without a middle.
     await putUnder(monitor, TOP, (await monitor.hasNode(MIDDLE)) ? MIDDLE : 'base')
     await monitor.dropNode('saver')
   }

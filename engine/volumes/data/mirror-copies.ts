@@ -219,11 +219,11 @@ export class MirrorCopies {
       { ...emptyVolumeWish, ...ids, isGrowth: true },
       options,
     )
-    const { isUnderstood, capacityBytes } = await download.readOffer()
+    const { capacityBytes } = await download.readOffer()
     await this.#lock.run(name, async () => {
       const file = await blocks.find(folder)
       // A promotion has killed the server to cut the home off, and that must last.
-      if (!isUnderstood || file === undefined || !serverOf(file).isRunning) return
+      if (file === undefined || !serverOf(file).isRunning) return
       if ((await findMarker(folder))?.jobId !== link.id || !serverOf(file).hasKey) return
       if ((await stat(file.path)).size >= capacityBytes) return
       await blocks.allocate(file, capacityBytes)

@@ -133,8 +133,8 @@ export class MirrorScrubs {
       options,
     )
     await using image = await DirectFile.open(file.path, 'read')
-    const { isUnderstood, capacityBytes } = await download.readOffer()
-    if (!isUnderstood || capacityBytes !== image.size) return 'nothing'
+    const { capacityBytes } = await download.readOffer()
+    if (capacityBytes !== image.size) return 'nothing'
     // The home notes all writes from this part on.
     await download.next()
     const damage = join(this.#directory, name, 'damage')

@@ -1,4 +1,4 @@
-/** Tests how the rules for people match claims, and that older managers get no such token. */
+/** Tests how the rules for people match claims, and that such a token needs a host for the API. */
 import { expect, test } from 'vitest'
 import { emptyToken } from '../../../proto/gen/access.ts'
 import { cluster, storeWith } from '../../../test/build.ts'
@@ -31,17 +31,11 @@ test.each([
   expect(isTrustingPerson(ruleOf(name, value), { iss, ...claims })).toBe(isTrusted)
 })
 
-test.each([
-  [5, /a token for people/],
-  [6, /--api-host/],
-])(
-  'a swarm of version %i without a host for its API refuses the token',
-  (clusterVersion, error) => {
-    const view = storeWith({ clusters: [cluster({ clusterVersion })] }).view()
-    const client = { id: 'swarm', secret: '', scopes: [] }
+test('a swarm without a host for its API refuses the token', () => {
+  const view = storeWith({ clusters: [cluster()] }).view()
+  const client = { id: 'swarm', secret: '', scopes: [] }
 
-    expect(() =>
-      checkPeople(view, { ...emptyToken, trust: ruleOf('groups', 'a'), client }),
-    ).toThrow(error)
-  },
-)
+  expect(() => checkPeople(view, { ...emptyToken, trust: ruleOf('groups', 'a'), client })).toThrow(
+    '--api-host',
+  )
+})

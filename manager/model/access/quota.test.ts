@@ -104,16 +104,6 @@ test('a quota is shown with its usage, and recorded when the token is created', 
   expect(member(await world.succeed('GET /tsswarm/v1/tokens'), '0')).toMatchObject(shown)
 })
 
-test('a quota is refused until all managers know quotas', async () => {
-  for (const cluster of world.backend.store.view().clusters.list())
-    world.backend.commit([
-      { kind: 'update', table: 'clusters', object: { ...cluster, clusterVersion: 3 } },
-    ])
-
-  await expect(withQuota({ Tasks: 1 })).rejects.toThrow('a quota needs cluster version 4')
-  await expect(withQuota({ Tasks: 0 })).resolves.toBeDefined()
-})
-
 test.each(['its old task runs', 'it can roll back'])(
   'what a smaller spec frees can be used once, but not again while %s',
   (reason) => {

@@ -55,7 +55,7 @@ export function autoscalingOf(
   return { settings, replicas, decisions: known?.decisions ?? [], trouble: undefined }
 }
 
-/** A service with 0 replicas is stopped. An older release may have stored any label. */
+/** A service with 0 replicas is stopped. A stored spec may have any label. */
 function findSettings(spec: ServiceSpec | undefined): AutoscaleSettings | undefined {
   const text = spec?.annotations?.labels.get(AUTOSCALE_LABEL)
   if (text === undefined || getSpecReplicas(spec) === 0) return undefined

@@ -56,6 +56,6 @@ export function planRotation(cluster: Cluster, { spec, nextRoot }: ClusterUpdate
   if (spec?.forceRotate === cluster.spec?.forceRotate) return root
   throw new SwarmError(
     'failed-precondition',
-    'this manager cannot rotate the root: send the request to an upgraded manager',
+    'the request asks for a rotation and has no new root: run "tsswarm swarm ca --rotate"',
   )
 }

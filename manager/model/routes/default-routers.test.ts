@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyRouting, emptyRoutingSpec } from '../../../proto/gen/routes.ts'
-import { applyTo, cluster, node, type Part, storeWith } from '../../../test/build.ts'
+import { applyTo, node, type Part, storeWith } from '../../../test/build.ts'
 import { hasEnoughRouters, REPLACE_AFTER_MS, reconcileRouters } from './default-routers.ts'
 import { getRoutingSpec, isRouter } from './routes.ts'
 
@@ -31,13 +31,12 @@ function settle(all: readonly Node[], now: number, nodeLabel = '') {
 }
 
 test.each([
-  ['19 routers', nodes('r', 19), 6, false],
-  ['20 routers', nodes('r', 20), 6, true],
-  ['20 routers, of which one is down', [...nodes('r', 19), ...nodes('d', 1, DOWN)], 6, false],
-  ['19 routers and a spare', [...nodes('r', 19), ...nodes('s', 1)], 6, false],
-  ['an older manager', nodes('r', 30), 5, false],
-])('whether a swarm with %s has enough routers', (_, all, clusterVersion, expected) => {
-  const view = storeWith({ nodes: all, clusters: [cluster({ clusterVersion })] }).view()
+  ['19 routers', nodes('r', 19), false],
+  ['20 routers', nodes('r', 20), true],
+  ['20 routers, of which one is down', [...nodes('r', 19), ...nodes('d', 1, DOWN)], false],
+  ['19 routers and a spare', [...nodes('r', 19), ...nodes('s', 1)], false],
+])('whether a swarm with %s has enough routers', (_, all, expected) => {
+  const view = storeWith({ nodes: all }).view()
 
   expect(hasEnoughRouters(view)).toBe(expected)
 })

@@ -5,7 +5,6 @@
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route, RouteLogin, RoutingSpec } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import { closeToOlderRouters } from '../../../rules/routes/login.ts'
 import { getRouteKey, isStream } from '../../../rules/routes/route.ts'
 import { listMiddlewareLogins, parsePreviewLogin } from '../../../rules/routes/routing-spec.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
@@ -30,7 +29,7 @@ export function toServedRoute(view: View, service: Service, route: Route): Route
     ...login,
     serviceId: findLoginService(view, login)?.id ?? '',
   }))
-  return logins.length === 0 ? route : closeToOlderRouters({ ...route, logins })
+  return logins.length === 0 ? route : { ...route, logins }
 }
 
 /** Routers reach only the tasks of a service that has a route. */

@@ -34,8 +34,8 @@ export function listRoutedServices(view: View): Iterable<Service> {
 }
 
 /**
- * Returns the routes in a stored spec. Requests with bad routes are refused, but an older release
- * may have stored any label.
+ * Returns the routes in a stored spec. Requests with bad routes are refused, but a stored spec
+ * may have any label.
  */
 export function readRoutes(spec: ServiceSpec | undefined, middlewares: Middlewares): ServiceRoutes {
   const labels = spec?.annotations?.labels

@@ -39,7 +39,7 @@ export type ProbeReport = {
   readonly warnings: readonly string[]
   /** The one of the warnings that says why tasks can have no network, or empty. */
   readonly networkWarning: string
-  /** How long the test took. It is 0 if an older keeper does not say. */
+  /** How long the test took. */
   readonly durationMs: number
 }
 
@@ -88,7 +88,7 @@ export class KeeperClient {
       hasWireGuard: result.flag('hasWireGuard'),
       warnings: result.texts('warnings'),
       networkWarning: result.has('networkWarning') ? result.text('networkWarning') : '',
-      durationMs: result.has('durationMs') ? result.integer('durationMs') : 0,
+      durationMs: result.integer('durationMs'),
     }
   }
 

@@ -17,8 +17,7 @@ export function judgeLogins({ command: { actor }, before, after }: Step): readon
     if (isGuarded && spec?.endpoint?.ports.length) found.push(`opens: ${name} publishes a port`)
     if (actor !== 'admin' && previewLogin.startsWith(`${name}:`) && !before.services.get(id))
       found.push(`answers: ${name} takes the login of previews`)
-    // The routes of an older release have no logins.
-    for (const { host, scheme, logins = [] } of table?.services.get(id)?.routes ?? []) {
+    for (const { host, scheme, logins } of table?.services.get(id)?.routes ?? []) {
       if (isGuarded && (logins[0]?.path !== OFFERED_PATH || scheme === 'tls'))
         found.push(`opens: ${host} of ${name} lacks the login of previews`)
       for (const { service, serviceId, path } of logins)

@@ -1,0 +1,32 @@
+/** Lets a search work on a product with a planted bug. That shows what the search can find. */
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import type { Mutant } from '../sim/mutants/mutant.ts'
+
+export type Bug = Pick<Mutant, 'name' | 'file' | 'search' | 'replacement'>
+
+const MUTANT = new URL('../sim/mutants/mutant.ts', import.meta.url)
+
+/**
+ * Calls a function of the module, and returns its result as JSON. That takes a process of its own,
+ * because the test runner's modules bypass the hook that plants the bug.
+ */
+export async function callWithBug(
+  bug: Bug,
+  url: URL,
+  name: string,
+  ...args: readonly unknown[]
+): Promise<unknown> {
+  const program = `const bug = ${JSON.stringify(bug)}
+    const { plant } = await import('${MUTANT}')
+    const { registerHooks } = await import('node:module')
+    registerHooks({ load(url, context, next) {
+      const loaded = next(url, context)
+      return url.endsWith(bug.file) ? { ...loaded, source: plant(bug, String(loaded.source)) } : loaded
+    } })
+    const module = await import('${url}')
+    const result = await module.${name}(...${JSON.stringify(args)})
+    process.stdout.write(JSON.stringify(result), () => process.exit())`
+  const run = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program])
+  return JSON.parse((await run).stdout)
+}
