@@ -239,8 +239,7 @@ start_stand_in() {
     timeout 30 head -n 1 | grep . || true
 }
 
-# Stops the daemon in a way that lets fenced tasks outlast a slow start. A daemon of an older release
-# does not see to that itself.
+# Stops the daemon in a way that lets fenced tasks outlast a slow start.
 stop_for_restart() {
   id=$(systemctl show --property MainPID --value tsswarm.service)
   "$target/bin/node" "$target/node/announce-restart/main.js" "$id" $return_seconds </dev/null 2>&1 |
@@ -321,6 +320,14 @@ if [ "$(cat /sys/fs/selinux/enforce 2>/dev/null)" = 1 ] && "$here/bin/node" --ve
   ! "$here/bin/node" -e '' 2>/dev/null; then
   fail "SELinux does not let Node.js run: see 'SELinux' in deploy/README.md"
 fi
+# Nodes of earlier releases cannot work beside this one, but their data opens once they are stopped.
+for id in $(find_processes daemon); do
+  release=$(readlink "/proc/$id/exe") || continue
+  format=$(sed -n 's/.*const CLUSTER_VERSION[^=]*= \([0-9]*\).*/\1/p' \
+    "${release%/bin/node*}/manager/model/cluster-version.js" 2>/dev/null || true)
+  [ "${format:-0}" -ge 7 ] ||
+    fail "the running daemon is older than tsswarm 1.0.0, and cannot work beside this release: upgrade the swarm to 1.0.0 first. Or run 'systemctl stop tsswarm' on all hosts with such a daemon, and then install this release on each"
+done
 version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.json") ||
   fail "$here is not a release for this processor ($(uname -m)), or this system lacks the library that is named above"
 

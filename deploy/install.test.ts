@@ -2,7 +2,8 @@
  * Tests that install.sh refuses unsuitable hosts before it changes anything, and that its files
  * survive a power cut. The programs that the script calls are replaced by fakes.
  */
-import { spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import {
   chmodSync,
   cpSync,
@@ -15,6 +16,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { OLDEST_RELEASE } from '../rules/oldest-version.ts'
 
 let folder: string
 
@@ -59,6 +61,27 @@ test.each([
 
   expect(status).toBe(1)
   expect(stderr).toContain(reason)
+})
+
+test.each([
+  [OLDEST_RELEASE.clusterVersion - 1, `older than tsswarm ${OLDEST_RELEASE.name}`],
+  [OLDEST_RELEASE.clusterVersion, 'is not a release for this processor'],
+])('beside a daemon of version %d, install.sh stops at "%s"', async (version, reason) => {
+  const script = join(folder, 'deploy', 'install.sh')
+  const text = readFileSync(script, 'utf8')
+  writeFileSync(script, text.replace('prefix=/opt/tsswarm', `prefix=${folder}/opt`))
+  const release = join(folder, 'opt', 'running')
+  mkdirSync(join(release, 'manager', 'model'), { recursive: true })
+  const source = `export const CLUSTER_VERSION = ${version}\n`
+  writeFileSync(join(release, 'manager', 'model', 'cluster-version.js'), source)
+  cpSync('/bin/sh', join(release, 'bin', 'node'), { dereference: true })
+  const daemon = spawn(join(release, 'bin', 'node'), ['-c', 'read _', `${release}/node/main.js`, 'x'])
+  onTestFinished(() => void daemon.kill())
+  await once(daemon, 'spawn')
+  program('programs/ls', 'exit 2')
+  const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}`, KERNEL: '6.1.0' }
+
+  expect(spawnSync('sh', [script], { env, encoding: 'utf8' }).stderr).toContain(reason)
 })
 
 test('install.sh writes the release to the disk before it links it, and the units afterwards', () => {

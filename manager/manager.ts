@@ -50,7 +50,6 @@ import { Replica } from './replica.ts'
 import type { Change } from './store/change.ts'
 import type { View } from './store/view.ts'
 import type { WatchFeed } from './store/watch.ts'
-import { refuseUnsupported } from './versions.ts'
 import type { WriterEffect } from './writer.ts'
 
 export class Manager {
@@ -394,11 +393,7 @@ export class Manager {
     if (this.#leadership === undefined && isForwarded) {
       this.#answer(origin, newNotLeader())
     } else if (this.#leadership === undefined) {
-      // The leader might run an older version, which would accept the request but ignore any newer
-      // fields. So if the request uses such fields, refuse it here instead of forwarding it.
-      const unspoken = refuseUnsupported(this.view(), request)
-      if (unspoken === undefined) this.#queueWrite(origin, request)
-      else this.#answer(origin, unspoken)
+      this.#queueWrite(origin, request)
       this.#forwardWrites()
     } else if (this.#isDiskFull && origin.from === 'shell') {
       this.#answer(origin, newDiskFull())
@@ -455,8 +450,7 @@ export class Manager {
    * not mark any node as down, and must transfer leadership if it is the leader.
    */
   #watchReachability(): void {
-    const [cluster] = this.view().clusters.list()
-    if (this.#reachability.tick(this.#now.monotonicMs, cluster?.clusterVersion ?? 0))
+    if (this.#reachability.tick(this.#now.monotonicMs))
       for (const member of this.#members)
         if (member.raftId !== this.#config.raftId) this.#emit({ kind: 'probe', to: member })
     const isReached = this.#reachability.isReachable(this.#members)

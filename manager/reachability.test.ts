@@ -12,14 +12,13 @@ const voters = (...raftIds: readonly number[]) =>
 class Story {
   readonly reachability = new Reachability(1, 0)
   members = voters(1, 2, 3)
-  clusterVersion = 3
   probes = 0
   #nowMs = 0
 
   pass(durationMs: number, ...probing: readonly number[]): boolean {
     for (const endMs = this.#nowMs + durationMs; this.#nowMs < endMs; ) {
       this.#nowMs += 100
-      if (this.reachability.tick(this.#nowMs, this.clusterVersion)) this.probes += 1
+      if (this.reachability.tick(this.#nowMs)) this.probes += 1
       for (const raftId of probing) this.reachability.note(raftId)
       this.reachability.isReachable(this.members)
     }
@@ -29,7 +28,7 @@ class Story {
   /** Simulates suspending this manager's process. */
   standStill(durationMs: number): boolean {
     this.#nowMs += durationMs
-    this.reachability.tick(this.#nowMs, this.clusterVersion)
+    this.reachability.tick(this.#nowMs)
     return this.reachability.isReachable(this.members)
   }
 }
@@ -55,17 +54,6 @@ test('a new member has five seconds for its first probe', () => {
   story.members = voters(1, 2)
 
   expect([alone, story.pass(4_000), story.pass(2_000)]).toEqual([true, true, false])
-})
-
-test('missing probes of managers with an older version are ignored', () => {
-  const story = new Story()
-  story.clusterVersion = 2
-  const before = story.pass(60_000)
-  const probes = story.probes
-  story.clusterVersion = 3
-
-  expect([before, probes, story.pass(4_000), story.pass(2_000)]).toEqual([true, 0, true, false])
-  expect(story.probes).toBe(6)
 })
 
 test('time during which this process was stalled is not counted', () => {

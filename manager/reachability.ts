@@ -10,11 +10,6 @@
 import { LivedTime } from '../lib/lived-time.ts'
 import type { MemberState } from './consensus/consensus-interface.ts'
 
-/**
- * Managers test their connections to each other only if the cluster version is at least this
- * number.
- */
-const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
  * Managers probe each other's control port. A probe counts as proof of reachability for this long.
@@ -46,18 +41,9 @@ export class Reachability {
     this.#nowMs = nowMs
   }
 
-  /**
-   * Returns true if it is time to send a probe to each of the other managers. Always returns false
-   * if the cluster version is too old for probes, or is unknown (0).
-   */
-  tick(nowMs: number, clusterVersion: number): boolean {
+  /** Returns true if it is time to send a probe to each of the other managers. */
+  tick(nowMs: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
-    if (clusterVersion < VERSION) {
-      // At this cluster version, managers do not test their connections to each other. Clear the
-      // timers, or this manager would soon look unreachable.
-      this.#probedMs.clear()
-      return false
-    }
     if (this.#nowMs - this.#sentMs < PROBE_INTERVAL_MS) return false
     this.#sentMs = this.#nowMs
     return true

@@ -3,79 +3,32 @@
  * never decreases.
  */
 import { expect, test } from 'vitest'
-import { newSeededRandom } from '../lib/random.ts'
-import {
-  emptyCaller,
-  emptyServiceCreate,
-  emptyServiceUpdate,
-  emptyStackDeploy,
-} from '../proto/gen/control.ts'
-import type { Cluster, Node } from '../proto/gen/objects.ts'
-import { cluster, node, service, storeWith } from '../test/build.ts'
-import { handleWrite } from './handlers.ts'
-import type { HandlerContext } from './store/handler.ts'
-import type { Changed } from './store/round.ts'
+import type { Node } from '../proto/gen/objects.ts'
+import { cluster, node, storeWith } from '../test/build.ts'
+import { lookAtAll } from '../test/orchestration.ts'
 import { findDowngrade, reconcileVersions, refuseOldVersion } from './versions.ts'
-
-const NONE: ReadonlySet<string> = new Set()
-const CHANGED: Changed = {
-  all: true,
-  ids: {
-    clusters: NONE,
-    nodes: NONE,
-    services: NONE,
-    tasks: NONE,
-    secrets: NONE,
-    configs: NONE,
-    networks: NONE,
-    stacks: NONE,
-    volumes: NONE,
-  },
-}
 
 function manager(id: string, version: number): Node {
   return node({ id, member: { raftId: id.charCodeAt(1), nodeId: id }, description: { version } })
 }
 
-function raisedTo(of: Cluster, nodes: readonly Node[]): number | undefined {
-  const view = storeWith({ clusters: [of], nodes }).view()
-  const { changes } = reconcileVersions({
-    view,
-    changed: CHANGED,
-    now: 0,
-    wallMs: 0,
-    random: newSeededRandom(1),
-  })
-  const [change] = changes
-  return change?.kind === 'update' && change.table === 'clusters'
-    ? change.object.clusterVersion
-    : undefined
-}
+const PROMOTED = node({ id: 'm2', spec: { role: 'manager' }, description: { version: 7 } })
 
-test('cluster version rises to the lowest version of all managers', () => {
-  const before = cluster({ clusterVersion: 1 })
+test.each<[string, number, Node, number | undefined]>([
+  ['another upgraded manager', 7, manager('m2', 8), 8],
+  ['a manager that is not upgraded, or is on trial', 7, manager('m2', 7), undefined],
+  ['a manager that has not reported its version', 7, manager('m2', 0), undefined],
+  ['a node that is being promoted', 7, PROMOTED, undefined],
+  ['a worker that is not upgraded', 7, node({ id: 'w1', description: { version: 7 } }), 8],
+  ['a manager that has not returned with the new program', 3, manager('m2', 3), 8],
+  ['a newer manager', 8, manager('m2', 9), undefined],
+])('beside %s, a leader raises version %d as it should', (_, clusterVersion, other, raised) => {
+  const clusters = [cluster({ clusterVersion })]
+  const view = storeWith({ clusters, nodes: [manager('m1', 8), other] }).view()
 
-  expect(raisedTo(before, [manager('m1', 2), manager('m2', 3)])).toBe(2)
-  expect(raisedTo(before, [manager('m1', 1), manager('m2', 3)])).toBeUndefined()
-})
-
-test('cluster version waits for managers that have not reported theirs', () => {
-  expect(raisedTo(cluster({ clusterVersion: 1 }), [manager('m1', 2), manager('m2', 0)])).toBe(
-    undefined,
+  expect(lookAtAll(reconcileVersions, view).changes).toMatchObject(
+    raised === undefined ? [] : [{ object: { clusterVersion: raised } }],
   )
-})
-
-test('cluster version waits for nodes that should be managers but are not members yet', () => {
-  const joining = node({ id: 'm2', spec: { role: 'manager' }, description: { version: 1 } })
-
-  expect(raisedTo(cluster({ clusterVersion: 1 }), [manager('m1', 2), joining])).toBe(undefined)
-})
-
-test('cluster version ignores workers and never decreases', () => {
-  const worker = node({ id: 'w1', description: { version: 1 } })
-
-  expect(raisedTo(cluster({ clusterVersion: 1 }), [manager('m1', 2), worker])).toBe(2)
-  expect(raisedTo(cluster({ clusterVersion: 3 }), [manager('m1', 2)])).toBeUndefined()
 })
 
 test('a manager with an older version than the cluster is refused', () => {
@@ -96,39 +49,3 @@ test('a manager that was downgraded below the cluster version must not start', (
   expect(findDowngrade(view, 3)).toBeUndefined()
   expect(findDowngrade(storeWith({}).view(), 1)).toBeUndefined()
 })
-
-test.each(['serviceCreate', 'serviceUpdate'] as const)(
-  'a leader refuses a %s with fields that an older manager does not know',
-  (kind) => {
-    const { spec } = service({ spec: { networksBesideTask: true } })
-    const created = { ...emptyServiceCreate, spec }
-    const updated = { ...emptyServiceUpdate, id: 'web', spec }
-    const body =
-      kind === 'serviceCreate' ? { kind, serviceCreate: created } : { kind, serviceUpdate: updated }
-    const ask = (clusterVersion: number): unknown => {
-      const clusters = [cluster({ clusterVersion })]
-      const view = storeWith({ clusters, services: [service({ id: 'web' })] }).view()
-      return handleWrite(view, { caller: emptyCaller, body }, newContext())
-    }
-
-    expect(() => ask(2)).toThrow('Networks needs cluster version 3')
-    expect(() => ask(3)).not.toThrow('Networks')
-  },
-)
-
-test('a leader refuses to deploy a stack that an older manager cannot store', () => {
-  const stackDeploy = { ...emptyStackDeploy, name: 'shop' }
-  const ask = (clusterVersion: number): unknown => {
-    const view = storeWith({ clusters: [cluster({ clusterVersion })] }).view()
-    const body = { kind: 'stackDeploy', stackDeploy } as const
-    return handleWrite(view, { caller: emptyCaller, body }, newContext())
-  }
-
-  expect(() => ask(2)).toThrow('tsswarm stack needs cluster version 3')
-  expect(() => ask(3)).not.toThrow()
-})
-
-function newContext(): HandlerContext {
-  const random = newSeededRandom(1)
-  return { now: 0, wallMs: 0, random, caller: emptyCaller, managers: [] }
-}

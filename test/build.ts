@@ -343,7 +343,7 @@ const NODE_DEFAULT: Node = {
     runtime: 'containerd',
     plugins: [{ type: 'Network', name: 'overlay' }],
     dataPathMtu: 1_500,
-    version: 1,
+    version: CLUSTER_VERSION,
   },
   status: { ...emptyNodeStatus, state: 'ready', addr: '10.0.0.1' },
 }

@@ -126,6 +126,7 @@ const PURE = [
   'proto/',
   'rules/',
   'manager/',
+  'migrations/store/',
   'agent/',
   'engine/network/',
   'engine/router/',

@@ -5,7 +5,7 @@
 
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
-import { EXTENSIONS_SINCE, getExtensionMs, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
+import { getExtensionMs, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
 import { listRunning, nameOfTask } from './health.ts'
@@ -24,32 +24,18 @@ export function listLeaderless(node: Json, { nodes, tasks }: Swarm): readonly st
   return [...ids].filter((id) => id !== textAt(node, 'ID'))
 }
 
-/** Returns the warnings. `versions` has the present cluster version of each host, by node ID. */
+/** Warns of the fenced tasks on managers whose restart may outlast even a fence that was put off. */
 export function listFenceWarnings(
   swarm: Swarm,
-  versions: ReadonlyMap<string, number>,
   plan: Plan & { readonly timeoutMs: number },
 ): readonly string[] {
   const pending = listPending(swarm.nodes, plan)
-  const isNewAble = plan.target.clusterVersion >= EXTENSIONS_SINCE
   return listFenced(swarm.tasks).flatMap((task) => {
-    const nodeId = textAt(task, 'NodeID')
-    const isOldAble = (versions.get(nodeId) ?? 0) >= EXTENSIONS_SINCE
-    const turn = pending.findIndex((node) => textAt(node, 'ID') === nodeId)
-    return pending.flatMap((node, at) => {
-      const warn = (limitMs: number, when = ''): string =>
-        `WARNING: task ${nameOfTask(task, swarm.services)} stops if ${when}the daemon of ${nameOfNode(node)} needs over ${formatMilliseconds(limitMs)} to start`
-      const isAble = turn >= 0 && turn <= at ? isNewAble : isOldAble
-      const isNeeded = holdsQuorum(node, swarm.nodes)
-      const limitMs = getStopAfterMs(task)
-      if (at !== turn) return isNeeded && !isAble ? [warn(limitMs)] : []
-      if (!isAble) return [warn(limitMs)]
-      const extendedMs = Math.floor((limitMs + getExtensionMs(RESTART_RETURN_MS)) / 1_000) * 1_000
-      return [
-        ...(isNeeded && plan.timeoutMs > extendedMs ? [warn(extendedMs)] : []),
-        ...(isOldAble ? [] : [warn(limitMs, 'the previous version is put back, and ')]),
-      ]
-    })
+    const node = pending.find((each) => textAt(each, 'ID') === textAt(task, 'NodeID'))
+    const limitMs =
+      Math.floor((getStopAfterMs(task) + getExtensionMs(RESTART_RETURN_MS)) / 1_000) * 1_000
+    if (node === undefined || !holdsQuorum(node, swarm.nodes) || plan.timeoutMs <= limitMs) return []
+    return `WARNING: task ${nameOfTask(task, swarm.services)} stops if the daemon of ${nameOfNode(node)} needs over ${formatMilliseconds(limitMs)} to start`
   })
 }
 

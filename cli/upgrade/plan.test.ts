@@ -43,7 +43,7 @@ function planOf(...skipped: string[]): Plan {
   return {
     target: {
       version: '2',
-      clusterVersion: 4,
+      clusterVersion: 8,
       paths: new Map([['x64', { path: 'x64.tar.gz', sha256: '' }]]),
     },
     skipped: new Set(skipped.map((name) => `id-${name}`)),
@@ -103,28 +103,35 @@ describe('hosts', () => {
   }
 
   test.each([
-    [hostOf('a', 3, 'info={}\nhostname=z'), 'leads to the host z'],
-    [hostOf('a:worker:ready:2', 4, 'info={}\nhostname=z'), 'leads to the host z'],
+    [hostOf('a', 7, 'info={}\nhostname=z'), 'leads to the host z'],
+    [hostOf('a:worker:ready:2', 8, 'info={}\nhostname=z'), 'leads to the host z'],
+    [hostOf('a', 6), 'a release before 1.0.0'],
     [hostOf('a', 0), 'not a release in /opt/tsswarm'],
-    [hostOf('a', 3, 'processor=aarch64'), 'needs a release for arm64'],
-    [hostOf('a', 3, 'kernel=5.4'), 'Linux 5.4'],
-    [hostOf('a', 3, 'disk=/opt /dev/sda 9 8 1000 99% /'), 'free for /opt'],
+    [hostOf('a', 7, 'processor=aarch64'), 'needs a release for arm64'],
+    [hostOf('a', 7, 'kernel=5.4'), 'Linux 5.4'],
+    [hostOf('a', 7, 'disk=/opt /dev/sda 9 8 1000 99% /'), 'free for /opt'],
   ])('a host is refused with its cause (%#)', (host, cause) => {
     expect(judgeHosts([host], planOf()).map((each) => each.cause)).toEqual([
       expect.stringContaining(cause),
     ])
   })
 
+  test('a release below the floor is refused, even for workers', () => {
+    const plan = { ...planOf(), target: { ...planOf().target, clusterVersion: 6 } }
+
+    expect(formatProblems(judgeHosts([hostOf('w', 7)], plan))).toContain('older than 1.0.0')
+  })
+
   test('a host that has the version needs no archive', () => {
-    expect(judgeHosts([hostOf('a:worker:ready:2', 4, 'processor=aarch64')], planOf())).toEqual([])
+    expect(judgeHosts([hostOf('a:worker:ready:2', 8, 'processor=aarch64')], planOf())).toEqual([])
   })
 
   test('an older release is refused once no manager holds the store at its format', () => {
     const judge = (...hosts: Examined[]): string => formatProblems(judgeHosts(hosts, planOf()))
 
-    expect(judge(hostOf('a:leader', 5), hostOf('w', 4))).toContain('cannot read their store')
-    expect(judge(hostOf('a:leader', 5), hostOf('b:manager', 4))).toBe('')
-    expect(judge(hostOf('w', 5))).toBe('')
+    expect(judge(hostOf('a:leader', 9), hostOf('w', 8))).toContain('cannot read their store')
+    expect(judge(hostOf('a:leader', 9), hostOf('b:manager', 8))).toBe('')
+    expect(judge(hostOf('w', 9))).toBe('')
   })
 })
 
@@ -192,28 +199,15 @@ describe('a fenced task on node a', () => {
     tasks: [task],
     services: SERVICES,
   })
-  const BACK = 'the previous version is put back, and the daemon of a needs over 10s'
 
   test.each([
-    ['a b:leader', [5, 5], 55_000, []],
-    ['a b:leader', [4, 5], 90_000, [BACK]],
-    ['a:leader', [5, 5], 55_000, []],
-    ['a:leader', [5, 5], 90_000, ['the daemon of a needs over 59s']],
-    ['a:leader b:manager', [4, 5], 55_000, ['the daemon of b needs over 10s', BACK]],
-    ['a:leader b:manager c:manager', [4, 5], 55_000, [BACK]],
-    ['a b:leader:ready:2', [5, 4], 55_000, ['the daemon of a needs over 10s']],
-  ] as const)(
-    'gets its warnings in %s, with the versions %j',
-    (nodes, [from, to], timeoutMs, causes) => {
-      const plan = { ...planOf(), timeoutMs, target: { ...planOf().target, clusterVersion: to } }
-
-      const warnings = listFenceWarnings(swarmOf(nodes), new Map([['id-a', from]]), plan)
-
-      expect(warnings).toEqual(
-        causes.map((cause) => `WARNING: task db (t1) stops if ${cause} to start`),
-      )
-    },
-  )
+    ['a b:leader', 90_000, []],
+    ['a:leader', 55_000, []],
+    ['a:leader', 90_000, ['WARNING: task db (t1) stops if the daemon of a needs over 59s to start']],
+    ['a:leader b:manager c:manager', 90_000, []],
+  ] as const)('gets its warnings in %s, with a timeout of %d ms', (nodes, timeoutMs, warnings) => {
+    expect(listFenceWarnings(swarmOf(nodes), { ...planOf(), timeoutMs })).toEqual(warnings)
+  })
 
   test.each([
     ['b:leader', 'a', ['id-a']],

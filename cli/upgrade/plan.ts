@@ -4,6 +4,7 @@
  */
 import { toOwnVersion } from '../../lib/docker/engine-version.ts'
 import { at, flagAt, type Json, textAt } from '../../lib/json/json.ts'
+import { OLDEST_RELEASE } from '../../rules/oldest-version.ts'
 import type { Machine } from '../context/store.ts'
 import { findArchitecture, judgeDisks, judgeSystem, type Problem } from '../machine/checks.ts'
 import type { Facts } from '../machine/facts.ts'
@@ -109,6 +110,9 @@ export function judgeRestart(
 
 /** Returns what keeps the release from the hosts, which the logins have reached for these nodes. */
 export function judgeHosts(hosts: readonly Examined[], { target }: Plan): readonly Problem[] {
+  const name = `tsswarm ${toOwnVersion(target.version)}`
+  if (target.clusterVersion < OLDEST_RELEASE.clusterVersion)
+    return [{ host: name, cause: `it is older than ${OLDEST_RELEASE.name}`, fix: 'choose a newer release' }]
   const problems = hosts.flatMap((host) => [...judgeHost(host, target)])
   const managers = hosts.filter(({ node }) => isManager(node))
   // The store has the format of the oldest manager. A manager that is left out can only be older.
@@ -116,7 +120,7 @@ export function judgeHosts(hosts: readonly Examined[], { target }: Plan): readon
   if (managers.length === 0 || !isTooOld) return problems
   const cause = 'it is older than all managers, and cannot read their store'
   const fix = 'choose a newer release, or restore a backup that the older one has made'
-  return [...problems, { host: `tsswarm ${toOwnVersion(target.version)}`, cause, fix }]
+  return [...problems, { host: name, cause, fix }]
 }
 
 function* judgeHost({ node, facts, state }: Examined, target: Target): Generator<Problem> {
@@ -132,6 +136,12 @@ function* judgeHost({ node, facts, state }: Examined, target: Target): Generator
     return
   }
   const host = nameOfNode(node)
+  if (state.clusterVersion < OLDEST_RELEASE.clusterVersion) {
+    const cause = `it runs a release before ${OLDEST_RELEASE.name}, which cannot work beside this one`
+    const fix = `first install tsswarm ${OLDEST_RELEASE.name} on this computer, and run its 'tsswarm upgrade'`
+    yield { host, cause, fix }
+    return
+  }
   for (const finding of [...judgeSystem(facts), ...judgeDisks(facts)]) yield { host, ...finding }
   const architecture = findArchitecture(facts)
   if (architecture !== undefined && !target.paths.has(architecture))

@@ -183,8 +183,6 @@ export function formatPause(trialMs: number): string {
   return `echo ${getAbsenceMs(trialMs + VERDICT_SECONDS * 1_000)} >${PAUSE_FILE}`
 }
 
-/** The first cluster version whose daemons obey `HAND_OVER_SCRIPT`. */
-export const HANDOVER_SINCE = 5
 /** Takes the host's router out of use until the trial ends. It waits for at most 20 s. */
 export const HAND_OVER_SCRIPT: string = `set -- /run/tsswarm/*/router/started.json
 [ -e "$1" ] || exit 0

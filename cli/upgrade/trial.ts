@@ -6,7 +6,6 @@
 import { toOwnVersion } from '../../lib/docker/engine-version.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, labelsAt, listAt, textAt } from '../../lib/json/json.ts'
-import { EXTENSIONS_SINCE } from '../../rules/data/fence.ts'
 import { matchesNodeLabel } from '../../rules/routes/route.ts'
 import type { World } from '../command.ts'
 import { readKeys } from '../machine/facts.ts'
@@ -27,7 +26,6 @@ import {
   formatVerdict,
   formatWord,
   HAND_OVER_SCRIPT,
-  HANDOVER_SINCE,
   type HostState,
   parseHostState,
   RESUME_SCRIPT,
@@ -115,7 +113,6 @@ export class Trial {
   /** Sends the router's new clients to other routers, in case the new version breaks it. */
   async #handOver({ nodes }: Swarm): Promise<void> {
     const { managers, progress } = this.#job
-    if ((await readHostState(this.#login)).clusterVersion < HANDOVER_SINCE) return
     const settings = await managers.ask((login) => readOperation(login, 'GET /routing'))
     const { NodeLabel = '' } = settings.Spec
     const routers = nodes.filter(
@@ -137,7 +134,7 @@ export class Trial {
     const { world, managers, logins, timeoutMs, monitorMs } = this.#job
     await forAll(listLeaderless(this.#node, swarm), async (id) => {
       const login = logins.get(id)
-      if (!login || (await readHostState(login)).clusterVersion < EXTENSIONS_SINCE) return
+      if (!login) return
       this.#paused.set(id, login)
       await login.run('pausing the agent', formatPause(timeoutMs + monitorMs))
     })

@@ -146,8 +146,7 @@ async function prepare(hosts: readonly Host[], job: Upgrade, isOwn: boolean): Pr
   refuse(judgeHosts(examined, job))
   for (const warning of (isOwn ? listBuildWarnings : listDowngradeWarnings)(examined, job))
     world.warn(warning)
-  const versions = new Map(examined.map(({ id, state }) => [id, state.clusterVersion]))
-  for (const warning of listFenceWarnings(await job.managers.readSwarm(nodes), versions, job))
+  for (const warning of listFenceWarnings(await job.managers.readSwarm(nodes), job))
     world.warn(warning)
   await forAll(examined, async ({ name, login, node, facts, state }) => {
     await login.run('removing earlier uploads', TAKE_OVER_SCRIPT)

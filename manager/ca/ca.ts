@@ -65,7 +65,7 @@ export function newCluster(
   return {
     ...emptyCluster,
     id: newId(random),
-    spec: { ...spec, waitsForVolumes: (spec.waitsForVolumes ?? true) || undefined },
+    spec: { ...spec, waitsForVolumes: true },
     rootCa: newRootCa(root, random),
     epoch: 1,
     clusterVersion: CLUSTER_VERSION,

@@ -65,8 +65,6 @@ export type ConsensusInput =
   | { readonly kind: 'unreachable'; readonly raftId: number }
   /** Another manager's list of members, which may name members that this manager does not know. */
   | { readonly kind: 'member-list'; readonly list: MemberList }
-  /** Reports that another manager runs a version that is too old to send a list of members. */
-  | { readonly kind: 'no-member-list' }
   /** The log and snapshot settings, which the main thread reads from the cluster spec. */
   | {
       readonly kind: 'settings'

@@ -780,14 +780,4 @@ describe('a sender with an unknown Raft ID', () => {
 
     expect(follows(9, 'nine')).toBe(false)
   })
-
-  test('is accepted until a leader is found, if a manager is too old to send a list', () => {
-    const { consensus, follows } = newLoneFollower()
-
-    consensus.step({ kind: 'no-member-list' })
-
-    expect([follows(9, 'nine'), follows(8, 'eight')]).toEqual([true, false])
-    consensus.step({ kind: 'no-member-list' })
-    expect(follows(8, 'eight')).toBe(false)
-  })
 })

@@ -136,8 +136,6 @@ export class Consensus {
   readonly #newer: NewerMembers = new NewerMembers()
   /** The Raft IDs of accepted senders that are missing from the local member list (see `admits`). */
   #admitted: readonly number[] = []
-  /** Whether a manager was too old to list its members since this member last found a leader. */
-  #hasOldPeer = false
   #memberListTick = Number.NEGATIVE_INFINITY
 
   #out: Out = newOut()
@@ -276,9 +274,6 @@ export class Consensus {
       case 'member-list':
         this.#newer.add(input.list)
         break
-      case 'no-member-list':
-        this.#hasOldPeer = this.#leader === 0
-        break
       case 'settings':
         this.#compaction.adjust(input.snapshotEntries, input.keepEntries, input.keepOldSnapshots)
         this.#askForSnapshot()
@@ -292,15 +287,12 @@ export class Consensus {
   /**
    * Returns whether this member accepts messages with this Raft ID from the authenticated node
    * `nodeId`. The ID must be in this member's log, or in a newer list from another manager.
-   *
-   * Older versions send no list. Until they are upgraded, a member without a leader accepts unknown
-   * IDs as they do, because it could not hear a new leader otherwise.
    */
   admits(raftId: number, nodeId: string): boolean {
     const listedNode = this.#newer.findNode(raftId)
     if (listedNode !== undefined && listedNode !== nodeId) return false
     if (this.#knows(raftId)) return true
-    const isAdmitted = listedNode !== undefined || this.#hasOldPeer
+    const isAdmitted = listedNode !== undefined
     if (isAdmitted) this.#admit([...this.#admitted, raftId])
     else this.#askForMemberLists()
     return isAdmitted
@@ -395,7 +387,6 @@ export class Consensus {
     }
     this.#out.events.push({ kind: 'role', role, term, leader })
     if (leader !== 0) {
-      this.#hasOldPeer = false
       this.#admit([])
       this.#askForReads(this.#reads.restart(this.#now))
     }

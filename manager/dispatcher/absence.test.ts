@@ -30,7 +30,6 @@ import type { Store } from '../store/store.ts'
 import { handleNodeLeave, handleNodeRegister } from './handlers.ts'
 import { NodeStatus } from './node-status.ts'
 import { handleCloneReport } from './reported-clones.ts'
-import { canStoreMore } from './volume-support.ts'
 
 const WALL_MS = 1_700_000_000_000
 const RESTART = { announceReturn: true, returnMs: 60_000, hello: { bootId: 'b', bootMs: 50 } }
@@ -40,9 +39,9 @@ class Swarm {
   #now = 0
   status = this.#newStatus()
 
-  constructor(clusterVersion = 5) {
+  constructor() {
     const nodes = [node({ id: 'n1', description: { hostname: 'h1' } })]
-    this.#store = storeWith({ timeMs: 0, clusters: [cluster({ clusterVersion })], nodes })
+    this.#store = storeWith({ timeMs: 0, clusters: [cluster()], nodes })
   }
 
   get node(): Node {
@@ -146,22 +145,19 @@ test.each<[(keyof typeof STEPS)[], number, boolean]>([
   [['shutdown', 'election'], 5_000, true],
   [['shutdown', 'tick', 'leave'], 5_000, false],
 ])('after %j at 5 s, the last contact is at %i ms, and planned is %s', (steps, ms, isPlanned) => {
-  const [swarm, older] = [new Swarm(), new Swarm(4)]
-  for (const each of [swarm, older]) {
-    each.run(5_000)
-    for (const step of steps) STEPS[step](each)
-    each.run(70_000)
-  }
+  const swarm = new Swarm()
+  swarm.run(5_000)
+  for (const step of steps) STEPS[step](swarm)
+  swarm.run(70_000)
   const lastContact = { clusterMs: ms, wallMs: WALL_MS + ms }
   expect(swarm.node).toMatchObject({ lastContact, isAbsencePlanned: isPlanned })
 
   swarm.register()
-  for (const { node } of [swarm, older])
-    expect([node.lastContact, node.isAbsencePlanned]).toEqual([undefined, false])
+  expect([swarm.node.lastContact, swarm.node.isAbsencePlanned]).toEqual([undefined, false])
 })
 
 test('a report counts as contact, because a task that it reports as ended has written until then', () => {
-  const clusters = [cluster({ clusterVersion: 5, rootCa: {} })]
+  const clusters = [cluster({ rootCa: {} })]
   const store = storeWith({ timeMs: 0, clusters, nodes: [node({ id: 'n1' })] })
   const leader = new Leadership({
     store,
@@ -220,14 +216,14 @@ test.each([
   expect(swarm.node.status?.state).toBe('ready')
 })
 
-test('a node returns with as many copies as fit, and an older swarm stores none', () => {
+test('a node returns with as many copies as fit', () => {
   const live: NodeCopy = { ...emptyNodeCopy, kind: 'live', name: 'db' }
   const kept = Array.from({ length: 5_000 }, () => ({ ...emptyNodeCopy, name: 'x'.repeat(255) }))
   const copies = [{ ...live, name: '../db' }, ...kept, live]
   const volumes = [{ name: 'db', hasOptions: false, hasPlugin: false, database: 'PostgreSQL' }]
   const volumeSupport = { ...emptyVolumeSupport, listsCopies: true, copies, volumes }
-  const [swarm, older] = [new Swarm(), new Swarm(4)]
-  for (const each of [swarm, older]) each.register({ volumeSupport, isShuttingDown: true })
+  const swarm = new Swarm()
+  swarm.register({ volumeSupport, isShuttingDown: true })
 
   expect(swarm.node.description).toMatchObject({
     isShuttingDown: true,
@@ -235,28 +231,6 @@ test('a node returns with as many copies as fit, and an older swarm stores none'
   })
   expect(swarm.node.description?.volumeSupport?.copies[0]).toEqual(live)
   expect(encodeNode(swarm.node).length).toBeLessThan(ENTRY_BYTES_MAX / 3)
-  expect(older.node.description).toMatchObject({
-    isShuttingDown: false,
-    volumeSupport: { listsCopies: false, copies: [], volumes: [{ database: '' }] },
-  })
-})
-
-test.each([
-  [6, 1e9],
-  [5, 0],
-])('a swarm of version %d stores the memory of a host as %d', (version, bytes) => {
-  const swarm = new Swarm(version)
-  swarm.register({ hostMemoryBytes: 1e9 })
-
-  expect(swarm.node.description?.hostMemoryBytes).toBe(bytes)
-  const stored = emptyNodeDescription
-  expect(
-    canStoreMore(
-      storeWith({ clusters: [cluster({ clusterVersion: version })] }).view(),
-      { ...stored, hostMemoryBytes: 1e9 },
-      stored,
-    ),
-  ).toBe(bytes > 0)
 })
 
 test('a clone is a problem while it reports, and does not keep its node up', () => {

@@ -29,10 +29,7 @@ export class ApplyLag {
     if (this.#awaited !== undefined && this.#awaited.index <= index) this.#awaited = undefined
   }
 
-  /**
-   * Records that the leader's store has applied entries up to `index`. Does nothing if `index` is
-   * 0, which means that the leader reported no index.
-   */
+  /** Records that the leader's store has applied entries up to `index`. */
   noteLeaderIndex(index: number, nowMs: number): void {
     if (index > this.#own) this.#awaited ??= { index, sinceMs: nowMs }
   }

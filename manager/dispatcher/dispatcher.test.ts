@@ -15,6 +15,7 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { applyTo, cluster, config, node, storeWith, task } from '../../test/build.ts'
 import { volumeNode } from '../../test/volume-swarm.ts'
+import { isRemovalRefusal } from '../ca/authorize.ts'
 import type { Change } from '../store/change.ts'
 import type { Store } from '../store/store.ts'
 import { Dispatcher, type DispatcherInput, type DispatcherOutput } from './dispatcher.ts'
@@ -542,13 +543,6 @@ test('a session on a manager that lags behind waits, and its heartbeats count in
   expect(writes(caughtUp)).toMatchObject([{ kind: 'nodeRegister' }])
 })
 
-test('no session ends if a leader with an older version does not report its index', () => {
-  const desk = new Desk()
-  desk.run(1)
-
-  expect(told(beatFor(desk, 20_000, 0))).not.toContain('close 1: unavailable')
-})
-
 test('a manager that lags behind ends only a part of its sessions each second', () => {
   const ids = Array.from({ length: 1_500 }, (_, at) => at + 1)
   const desk = new Desk(
@@ -1006,17 +1000,6 @@ test('secrets and configs sent to many nodes at once are throttled', () => {
   expect(given.size).toBe(70)
 })
 
-test('a node registers again when the cluster can store what it said about volumes', () => {
-  const nodes = [node({ id: 'n1' })]
-  const desk = new Desk(storeWith({ index: 10, clusters: [cluster({ clusterVersion: 3 })], nodes }))
-  desk.run(1, { ...HELLO, description: volumeNode('n1').description })
-  const before = desk.beat(1, 1)
-
-  desk.apply([{ kind: 'update', table: 'clusters', object: cluster() }])
-
-  expect([writes(before), writes(desk.beat(1, 2))]).toMatchObject([[], [{ kind: 'nodeRegister' }]])
-})
-
 test('a node gets all of its orders about volumes whenever they change', () => {
   const volume = (id: string, ...nodeIds: readonly string[]): SwarmVolume => {
     const jobs = nodeIds.map((nodeId) => ({ ...emptyVolumeJob, id: `${id}-${nodeId}`, nodeId }))
@@ -1043,21 +1026,30 @@ test('a node gets all of its orders about volumes whenever they change', () => {
 
 const LISTING = {
   ...emptyNodeDescription,
-  version: 5,
   volumeSupport: { ...emptyVolumeSupport, listsCopies: true },
 }
 
-test.each([
-  [4, 0],
-  [5, 1],
-])('at cluster version %i, a node offers its copies %i more times', (version, count) => {
-  const nodes = [node({ id: 'n1', description: { volumeSupport: emptyVolumeSupport } })]
-  const desk = new Desk(
-    storeWith({ index: 10, clusters: [cluster({ clusterVersion: version })], nodes }),
-  )
-  desk.run(1, { ...HELLO, description: LISTING })
+const TOO_OLD: Hello = { ...HELLO, description: { ...emptyNodeDescription, version: 6 } }
 
-  expect(writes(desk.beat(1, 1))).toHaveLength(count)
+test('a node that is too old gets no assignments, and a refusal that does not mean its removal', () => {
+  const desk = new Desk()
+
+  const outputs = [...desk.run(1, TOO_OLD), ...desk.wait(500)]
+
+  const reason = outputs.find((output) => output.kind === 'close')?.reason
+  expect(reason?.message).toContain('too old for this swarm')
+  expect(isRemovalRefusal(reason)).toBe(false)
+  expect(messages(outputs, 'assignments')).toEqual([])
+})
+
+test('during an upgrade a node that is too old is refused without asking the leader', () => {
+  const clusters = [cluster({ clusterVersion: 7 })]
+  const desk = new Desk(storeWith({ index: 10, clusters, nodes: [node({ id: 'n1' })] }))
+  const id = idOf(desk.open(1, TOO_OLD), 'read-index')
+
+  const outputs = desk.step({ kind: 'read-index-done', id, index: 10 })
+
+  expect([told(outputs), writes(outputs)]).toEqual([['close 1: failed-precondition'], []])
 })
 
 test('a node without volumes is told that it may shut down', () => {
@@ -1101,7 +1093,6 @@ test('a standby without a job is told whom to follow, also at a new address', ()
 test.each([
   [{}, false],
   [{ isShuttingDown: true }, true],
-  [{ version: 4 }, true],
 ])('the last goodbye of a node with %o is a shutdown: %s', (part, isShutdown) => {
   const desk = new Desk()
   desk.run(1, { ...HELLO, description: { ...LISTING, ...part } })

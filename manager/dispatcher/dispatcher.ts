@@ -24,6 +24,7 @@ import type {
   StatusBatch,
 } from '../../proto/gen/dispatcher.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
+import { isHeldBack, isTooOld, newTooOldError } from '../model/cluster-version.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
 import type { Runner } from '../store/runner.ts'
@@ -37,7 +38,6 @@ import { ReadIndexRequests } from './read-index-requests.ts'
 import { newSession, type Session } from './session.ts'
 import { SessionUpdates } from './session-updates.ts'
 import { SessionWrites, type WriteOutcome } from './session-writes.ts'
-import { canStoreMore } from './volume-support.ts'
 
 /**
  * The maximum number of sessions. Further agents are refused with the code `resource-exhausted`.
@@ -421,6 +421,11 @@ export class Dispatcher {
       this.#close(session, 'not-found', `node ${session.nodeId} is not part of the swarm`)
       return
     }
+    // A leader of the previous version would take the node for ready, and give it tasks.
+    if (isTooOld(session.description) && isHeldBack(this.#updates.view, 'refused-nodes')) {
+      this.#end(session, newTooOldError())
+      return
+    }
     this.#catchingUp.delete(session)
     session.phase = 'registering'
     this.#writes.register(session)
@@ -542,18 +547,13 @@ export class Dispatcher {
   /**
    * Returns whether the node must register again. That is the case if the leader has wrongly set
    * its state to `down` or `disconnected`. This check runs only when a heartbeat arrives, which
-   * proves that the agent is alive. It is also the case if an earlier cluster version could not
-   * store what the node said about volumes.
+   * proves that the agent is alive.
    */
   #needsRegistration(session: Session): boolean {
     if (session.phase !== 'running' || this.#updates.view.index < session.registeredIndex)
       return false
-    const { view } = this.#updates
-    const node = view.nodes.get(session.nodeId)
-    if (node === undefined) return false
-    return (
-      node.status?.state !== 'ready' || canStoreMore(view, session.description, node.description)
-    )
+    const node = this.#updates.view.nodes.get(session.nodeId)
+    return node !== undefined && node.status?.state !== 'ready'
   }
 
   #relayHeartbeats(): void {
@@ -626,7 +626,8 @@ export class Dispatcher {
     switch (finished.kind) {
       case 'registered':
         session.registeredIndex = finished.index
-        if (session.phase === 'registering') this.#begin(session)
+        if (isTooOld(session.description)) this.#end(session, newTooOldError())
+        else if (session.phase === 'registering') this.#begin(session)
         break
       case 'reported':
         this.#send(session, { kind: 'statusAck', statusAck: { sequence: finished.sequence } })

@@ -14,7 +14,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import { emptyGenericResource, emptyResources, type TaskState } from '../../proto/gen/types.ts'
 import { emptySwarmVolume, emptyVolumeJob, emptyVolumeReport } from '../../proto/gen/volumes.ts'
-import { cluster, node, storeWith, task } from '../../test/build.ts'
+import { applyTo, cluster, node, storeWith, task } from '../../test/build.ts'
 import { ABSENCES } from '../model/absence.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import {
@@ -120,8 +120,7 @@ test.each<[string, Partial<NodeDescription>]>([
 ])('a description with a wrong %s is refused', (reason, part) => {
   const attachments = [{ ...GUEST, containerId: OTHER_GUEST }]
   const other = node({ id: 'n2', description: { pathKeys: [KEY], attachments } })
-  const clusters = [{ ...cluster(), clusterVersion: 3 }]
-  const view = storeWith({ nodes: [node({ id: 'n1' }), other], clusters }).view()
+  const view = storeWith({ nodes: [node({ id: 'n1' }), other] }).view()
   const description = { ...emptyNodeDescription, hostname: 'host1', ...part }
 
   expect(() => handleNodeRegister(view, { ...REGISTER, description }, CONTEXT)).toThrow(
@@ -132,8 +131,7 @@ test.each<[string, Partial<NodeDescription>]>([
 test('a node that left and joined again takes its standalone containers along', () => {
   const description = { ...emptyNodeDescription, hostname: 'h1', attachments: [GUEST] }
   const before = node({ id: 'n2', status: { state: 'down' }, description })
-  const clusters = [{ ...cluster(), clusterVersion: 3 }]
-  const view = storeWith({ nodes: [node({ id: 'n1' }), before], clusters }).view()
+  const view = storeWith({ nodes: [node({ id: 'n1' }), before] }).view()
 
   const { changes } = handleNodeRegister(view, { ...REGISTER, description }, CONTEXT)
   expect(changes).toMatchObject([
@@ -155,25 +153,21 @@ test.each([
   ])
 })
 
-test.each([
-  [3, []],
-  [4, ['/data']],
-])('at version %d, the stored VOLUME paths of an image are %j', (clusterVersion, volumes) => {
+test('only the printable VOLUME paths of an image are stored', () => {
   const loadedImages = [{ ...LOADED, volumes: ['/data', '/a\nb'] }]
   const description = { ...emptyNodeDescription, hostname: 'h1', loadedImages }
-  const clusters = [{ ...cluster(), clusterVersion }]
-  const view = storeWith({ nodes: [node({ id: 'n1' })], clusters }).view()
+  const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 
   expect(handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes).toMatchObject([
-    { object: { description: { loadedImages: [{ volumes }] } } },
+    { object: { description: { loadedImages: [{ volumes: ['/data'] }] } } },
   ])
 })
 
-test('copies and origins of images are checked, and stored from version 4 on', () => {
+test('copies and origins of images are checked and stored', () => {
   const platforms = [{ os: 'linux', architecture: 'amd64' }]
   const origin = { taggedMs: 5, built: true, pushed: false, platforms }
   const odd = { ...origin, platforms: [...platforms, { os: 'a\nb', architecture: '' }] }
-  const register = (clusterVersion: number, name = '') => {
+  const register = (name = '') => {
     const images = {
       loadedImages: [{ ...LOADED, origin: odd }],
       imageCopies: [{ ...LOADED, name }],
@@ -181,21 +175,17 @@ test('copies and origins of images are checked, and stored from version 4 on', (
     const description = { ...emptyNodeDescription, hostname: 'h1', ...images }
     const view = storeWith({
       nodes: [node({ id: 'n1' })],
-      clusters: [cluster({ clusterVersion })],
     }).view()
     return handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes
   }
 
-  expect(register(3)).toMatchObject([
-    { object: { description: { loadedImages: [{ origin: undefined }], imageCopies: [] } } },
-  ])
-  expect(register(4)).toMatchObject([
+  expect(register()).toMatchObject([
     { object: { description: { loadedImages: [{ origin }], imageCopies: [{ name: '' }] } } },
   ])
-  expect(() => register(4, LOADED.name)).toThrow('image_copies')
+  expect(() => register(LOADED.name)).toThrow('image_copies')
 })
 
-test('fields that managers of version 2 do not know are stored when all speak version 3', () => {
+test('a description is stored with shortened reasons for its closed ports', () => {
   const closedPorts = [{ protocol: 'tcp', publishedPort: 80, reason: 'x'.repeat(2_000) }] as const
   const exchange = { imagePort: 2_377, loadedImages: [LOADED] }
   const young = {
@@ -206,23 +196,12 @@ test('fields that managers of version 2 do not know are stored when all speak ve
     ...exchange,
   }
   const description = { ...emptyNodeDescription, hostname: 'h1', ...young }
-  const register = (clusterVersion: number) => {
-    const clusters = [{ ...cluster(), clusterVersion }]
-    const view = storeWith({ nodes: [node({ id: 'n1' })], clusters }).view()
-    return handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes
-  }
+  const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 
-  const none = {
-    diskFull: false,
-    routes: [],
-    closedPorts: [],
-    attachments: [],
-    imagePort: 0,
-    loadedImages: [],
-  }
-  expect(register(2)).toMatchObject([{ object: { description: none } }])
+  const { changes } = handleNodeRegister(view, { ...REGISTER, description }, CONTEXT)
+
   const cut = [{ publishedPort: 80, reason: 'x'.repeat(1_024) }]
-  expect(register(3)).toMatchObject([{ object: { description: { ...young, closedPorts: cut } } }])
+  expect(changes).toMatchObject([{ object: { description: { ...young, closedPorts: cut } } }])
 })
 
 test('a description with all fields is accepted', () => {
@@ -244,24 +223,30 @@ test('a description with all fields is accepted', () => {
   expect(changes).toMatchObject([{ object: { description } }])
 })
 
-test.each([
-  [2, false],
-  [3, true],
-])(
-  'a full disk is stored only if all managers know the field (version %i: %s)',
-  (version, isStored) => {
-    const world = { clusters: [cluster({ clusterVersion: version })], nodes: [node({ id: 'n1' })] }
-    const description = { ...REGISTER.description, diskFull: true }
+test('a node that is too old is marked as down with the reason, and then gets only the error', () => {
+  const request = { ...REGISTER, description: { ...REGISTER.description, version: 6 } }
+  const store = storeWith({ clusters: [cluster()], nodes: [node({ id: 'n1' })] })
 
-    const { changes } = handleNodeRegister(
-      storeWith(world).view(),
-      { ...REGISTER, description },
-      CONTEXT,
-    )
+  applyTo(store, handleNodeRegister(store.view(), request, CONTEXT).changes)
 
-    expect(changes).toMatchObject([{ object: { description: { diskFull: isStored } } }])
-  },
-)
+  expect(store.view().nodes.get('n1')?.status).toMatchObject({
+    state: 'down',
+    message: expect.stringMatching(/before 1.0.0, which is too old .*systemctl stop/),
+  })
+  expect(() => handleNodeRegister(store.view(), request, CONTEXT)).toThrow('too old')
+})
+
+test('during an upgrade a node that is too old gets the error at once, and the floor is accepted', () => {
+  const clusters = [cluster({ clusterVersion: 7 })]
+  const view = storeWith({ clusters, nodes: [node({ id: 'n1' })] }).view()
+  const register = (version: number) => {
+    const description = { ...REGISTER.description, version }
+    return handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes
+  }
+
+  expect(() => register(6)).toThrow('too old')
+  expect(register(7)).toMatchObject([{ object: { status: { state: 'ready' } } }])
+})
 
 test('a node can write only for itself, and only while it is in the swarm', () => {
   const view = storeWith({ nodes: [node({ id: 'n1' }), node({ id: 'n2' })] }).view()
@@ -386,7 +371,7 @@ test('a delayed status with the same state does not remove the container’s dat
 
 test('a task’s activity is stored during an upgrade too, without control characters', () => {
   const view = storeWith({
-    clusters: [cluster({ clusterVersion: 5 })],
+    clusters: [cluster()],
     nodes: [node({ id: 'n1' })],
     tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'starting' } })],
   }).view()

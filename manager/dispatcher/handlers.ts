@@ -20,7 +20,6 @@ import type {
   HelloTime,
   LoadedImage,
   Node,
-  NodeDescription,
   NodeStatus,
   Task,
   TaskStatus,
@@ -47,15 +46,7 @@ import {
 } from '../../rules/reasons/codes.ts'
 import { ABSENCES, toDownNode } from '../model/absence.ts'
 import { withCheckpointReport } from '../model/checkpoints/orders.ts'
-import {
-  DATA_SAFETY_SINCE,
-  FRONT_DOOR_SINCE,
-  ROUTES_SINCE,
-  SAFE_DEPLOYMENTS_SINCE,
-  supportsVersion,
-  VOLUMES_SINCE,
-  VRRP_RELAY_SINCE,
-} from '../model/cluster-version.ts'
+import { isHeldBack, isTooOld, newTooOldError } from '../model/cluster-version.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
@@ -84,19 +75,6 @@ const WARNINGS_MAX = 100
 const IMAGE_VOLUMES_MAX = 8
 const VOLUME_USE_LENGTH_MAX = 200
 /**
- * Empty values for the node description fields that were added in cluster version 3. Older managers
- * do not know these fields. Until the cluster is upgraded to version 3, these empty values
- * therefore replace the ones that agents report.
- */
-const BEFORE_VERSION_3: Partial<NodeDescription> = {
-  diskFull: false,
-  routes: [],
-  closedPorts: [],
-  attachments: [],
-  imagePort: 0,
-  loadedImages: [],
-}
-/**
  * A node that shuts down can announce how long it will be away. The announced time is capped at
  * this value (one hour).
  */
@@ -113,18 +91,11 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
       'failed-precondition',
       `node ${node.id} has ended this session: open a new one`,
     )
-  const reported = toSupported(view, request.description)
+  const reported = request.description
+  if (isTooOld(reported)) return { changes: [markTooOld(view, node, context)], reply: {} }
   const description = reported && {
     ...reported,
-    volumeSupport: reported.volumeSupport && toStoredSupport(view, reported.volumeSupport),
-    isShuttingDown: reported.isShuttingDown && supportsVersion(view, DATA_SAFETY_SINCE),
-    outdated: supportsVersion(view, FRONT_DOOR_SINCE) ? reported.outdated : [],
-    router: reported.router && {
-      ...reported.router,
-      lacksVrrp: reported.router.lacksVrrp && supportsVersion(view, VRRP_RELAY_SINCE),
-    },
-    listeners: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? reported.listeners : undefined,
-    hostMemoryBytes: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? reported.hostMemoryBytes : 0,
+    volumeSupport: reported.volumeSupport && toStoredSupport(reported.volumeSupport),
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     warningReasons: limitWarningReasons(reported.warningReasons),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
@@ -148,6 +119,17 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     changes: nodes.map((object) => ({ kind: 'update', table: 'nodes', object })),
     reply: {},
   }
+}
+
+/**
+ * Lets the node's status show why it is refused. The dispatcher then ends the session. A dispatcher of
+ * the previous version would begin it instead, so it gets an error.
+ */
+function markTooOld(view: View, node: Node, context: HandlerContext): Change {
+  const error = newTooOldError()
+  if (hasReason(node.status, 'too-old') || isHeldBack(view, 'refused-nodes')) throw error
+  const object = toDownNode(context, node, newMessage(error.message, ['too-old']))
+  return { kind: 'update', table: 'nodes', object }
 }
 
 /** A late registration must not cut short the time that the node was promised for its return. */
@@ -186,7 +168,7 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
     )
   const changed = new Map<string, Task>()
   for (const { taskId, status: reported } of request.updates) {
-    const status = reported && toSupportedStatus(view, reported)
+    const status = reported && toStoredStatus(reported)
     const task = changed.get(taskId) ?? view.tasks.get(taskId)
     if (task === undefined || status === undefined || task.nodeId !== request.nodeId) continue
     if (isNewStatus(task, status))
@@ -256,23 +238,22 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
     throw new SwarmError('failed-precondition', `node ${node.id} is already down`)
   // The survivor's disk may hold the newest data. Only the node's removal gives that up.
   if (hasReason(node.status, 'awaited')) return { changes: [], reply: {} }
-  const object = toAbsentNode(view, node, request, context)
+  const object = toAbsentNode(node, request, context)
   return { changes: [{ kind: 'update', table: 'nodes', object }], reply: {} }
 }
 
-function toAbsentNode(view: View, node: Node, request: NodeLeave, context: HandlerContext): Node {
-  const { now, wallMs } = context
+function toAbsentNode(node: Node, request: NodeLeave, context: HandlerContext): Node {
+  const { now } = context
   if (!request.announceReturn)
     return {
       ...toDownNode(
-        { view, now, wallMs },
+        context,
         node,
         request.isShutdown ? ABSENCES.shutDown : ABSENCES.left,
       ),
       description: node.description && { ...node.description, attachments: [] },
     }
   const addr = node.status?.addr ?? ''
-  const isSupported = supportsVersion(view, DATA_SAFETY_SINCE)
   const hello = request.hello && { ...request.hello, bootId: shortenText(request.hello.bootId) }
   return {
     ...withNodeStatus(
@@ -281,33 +262,9 @@ function toAbsentNode(view: View, node: Node, request: NodeLeave, context: Handl
       now,
     ),
     returnUntilMs: Math.max(node.returnUntilMs, now + Math.min(request.returnMs, RETURN_MAX_MS)),
-    isAbsencePlanned: isSupported,
-    endedHello: isSupported && hello && !hasSaidGoodbye(node, hello) ? hello : node.endedHello,
+    isAbsencePlanned: true,
+    endedHello: hello && !hasSaidGoodbye(node, hello) ? hello : node.endedHello,
   }
-}
-
-/**
- * Removes fields that the current cluster version does not support. Older managers would drop them,
- * and all managers must store the same state.
- */
-function toSupported(
-  view: View,
-  description: NodeDescription | undefined,
-): NodeDescription | undefined {
-  if (description === undefined || supportsVersion(view, VOLUMES_SINCE)) return description
-  const loadedImages = description.loadedImages.map((image) => ({
-    ...image,
-    volumes: [],
-    origin: undefined,
-  }))
-  const older = {
-    ...description,
-    loadedImages,
-    imageCopies: [],
-    volumeSupport: undefined,
-    router: undefined,
-  }
-  return supportsVersion3(view) ? older : { ...older, ...BEFORE_VERSION_3 }
 }
 
 /** Paths and platforms are shown to users, and a node must not fill the store with them. */
@@ -325,38 +282,22 @@ function shortenPaths(paths: readonly string[]): readonly string[] {
   return paths.filter((path) => /^\P{Cc}{1,200}$/u.test(path)).slice(0, IMAGE_VOLUMES_MAX)
 }
 
-function toSupportedStatus(view: View, reported: TaskStatus): TaskStatus {
-  const { activity } = reported
-  const status = activity ? { ...reported, activity: toStoredActivity(view, activity) } : reported
-  const { container } = status
+function toStoredStatus(reported: TaskStatus): TaskStatus {
+  const { activity, container } = reported
+  const status = activity ? { ...reported, activity: toStoredActivity(activity) } : reported
   if (container === undefined) return status
-  const startedMs = supportsVersion3(view) ? container.startedMs : 0
-  const exposedPorts = supportsVersion(view, ROUTES_SINCE)
-    ? container.exposedPorts.filter((port) => port <= PORT_MAX).slice(0, EXPOSED_PORTS_MAX)
-    : []
-  const imageVolumes = supportsVersion(view, DATA_SAFETY_SINCE)
-    ? shortenPaths(container.imageVolumes)
-    : []
-  return { ...status, container: { ...container, startedMs, exposedPorts, imageVolumes } }
+  const exposedPorts = container.exposedPorts
+    .filter((port) => port <= PORT_MAX)
+    .slice(0, EXPOSED_PORTS_MAX)
+  const imageVolumes = shortenPaths(container.imageVolumes)
+  return { ...status, container: { ...container, exposedPorts, imageVolumes } }
 }
 
 /** A container chooses the names of its files, and users see them in their terminals. */
-function toStoredActivity(view: View, activity: Activity): Activity | undefined {
-  // An agent reports this only once, which can be before the last manager is upgraded. The first
-  // update after that needs it, and the managers of these versions keep fields they do not know.
-  if (!supportsVersion(view, VOLUMES_SINCE)) return undefined
+function toStoredActivity(activity: Activity): Activity {
   const ports = activity.listeningPorts.filter((port) => port > 0 && port <= PORT_MAX)
   const volumeUse = activity.volumeUse.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
   return { listeningPorts: ports.slice(0, LISTENING_PORTS_MAX), volumeUse }
-}
-
-/**
- * Returns whether all managers support version 3 of the cluster's features. Until they do, that
- * version's new fields must not be stored.
- */
-function supportsVersion3(view: View): boolean {
-  const [cluster] = view.clusters.list()
-  return (cluster?.clusterVersion ?? 0) >= 3
 }
 
 function shortenReason(port: ClosedPort): ClosedPort {

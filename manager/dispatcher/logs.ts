@@ -76,9 +76,9 @@ export type LogsInput =
   | { readonly kind: 'cancel'; readonly id: string }
   /**
    * An agent opened its log stream, and the first message arrived. `ask` is the id of the log
-   * request. An older agent can neither search nor keep logs.
+   * request.
    */
-  | { readonly kind: 'started'; readonly ask: string; readonly isOlder?: boolean }
+  | { readonly kind: 'started'; readonly ask: string }
   /**
    * The node has stopped sending the task's log. `error` says why the log is incomplete, or is
    * empty if the log is complete.
@@ -227,7 +227,7 @@ export class Logs {
         this.#cancel(input.id)
         break
       case 'started':
-        this.#start(input.ask, input.isOlder ?? false)
+        this.#start(input.ask)
         break
       case 'task-ended':
         this.#endTask(input.ask, input.taskId, input.error)
@@ -320,16 +320,9 @@ export class Logs {
     }
   }
 
-  #start(ask: string, isOlder: boolean): void {
-    const subscription = this.#subscriptions.get(subscriptionOf(ask))
-    const asked = subscription?.asks.get(ask)
-    if (subscription === undefined || asked === undefined) return
-    asked.dialMs = undefined
-    const { grep } = subscription.request
-    if (!isOlder || !(grep || asked.open.has(KEPT_LOGS))) return
-    if (grep) this.#warn(subscription, `node ${asked.nodeId} cannot search until it is upgraded`)
-    this.#close(subscription, ask)
-    this.#endIfComplete(subscription)
+  #start(ask: string): void {
+    const asked = this.#subscriptions.get(subscriptionOf(ask))?.asks.get(ask)
+    if (asked !== undefined) asked.dialMs = undefined
   }
 
   #warn({ id, request, reasons, told }: Subscription, warning: string): void {

@@ -12,7 +12,6 @@ import type { SwarmError } from '../../lib/errors.ts'
 import type { NodeLeave, WriteReply, WriteRequest } from '../../proto/gen/control.ts'
 import type { StatusBatch } from '../../proto/gen/dispatcher.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
-import { DATA_SAFETY_SINCE } from '../model/cluster-version.ts'
 import { PacedQueue } from './paced-queue.ts'
 import type { Session } from './session.ts'
 
@@ -101,7 +100,7 @@ export class SessionWrites {
    */
   leave(session: Session, returnMs: number, nowMs: number): void {
     this.forget(session)
-    const isShutdown = returnMs === 0 && isShuttingDown(session)
+    const isShutdown = returnMs === 0 && session.description?.isShuttingDown === true
     const hello = session.hello && { bootId: session.hello.bootId, bootMs: session.hello.bootMs }
     const body = {
       nodeId: session.nodeId,
@@ -261,12 +260,6 @@ export class SessionWrites {
       ? { kind: 'refused', session, error: outcome.error }
       : { kind: 'left', session }
   }
-}
-
-/** An older agent does not say why it goes. If it leaves the swarm, a separate call follows. */
-function isShuttingDown({ description }: Session): boolean {
-  if (description === undefined) return false
-  return description.isShuttingDown || description.version < DATA_SAFETY_SINCE
 }
 
 function isOpen(session: Session): boolean {

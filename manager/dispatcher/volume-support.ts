@@ -2,7 +2,6 @@
 import {
   encodeNodeCopy,
   type NodeCopy,
-  type NodeDescription,
   type VolumeSupport,
 } from '../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
@@ -13,7 +12,7 @@ const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
-export function toStoredSupport(_view: View, support: VolumeSupport): VolumeSupport {
+export function toStoredSupport(_support: VolumeSupport): VolumeSupport {
   const volumes = support.volumes.map((volume) =>
     /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )
@@ -24,20 +23,6 @@ export function toStoredSupport(_view: View, support: VolumeSupport): VolumeSupp
   const copies = takeFitting(support.copies.filter(isPrintable))
   const isPartial = support.isPartial || copies.length < support.copies.length
   return { ...support, volumes, copies, isPartial, filling }
-}
-
-/** Returns whether the swarm can now store what an earlier cluster version has dropped. */
-export function canStoreMore(
-  _view: View,
-  said?: NodeDescription,
-  stored?: NodeDescription,
-): boolean {
-  const lacksMemory = Boolean(said?.hostMemoryBytes) && stored?.hostMemoryBytes === 0
-  if (lacksMemory) return true
-  if (said?.volumeSupport === undefined) return false
-  if (stored?.volumeSupport === undefined) return true
-  const isDropped = said.volumeSupport.listsCopies && !stored.volumeSupport.listsCopies
-  return isDropped
 }
 
 function isPrintable({ name, volumeId, key }: NodeCopy): boolean {

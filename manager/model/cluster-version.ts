@@ -1,17 +1,19 @@
 /**
- * The cluster version that this build supports. It increases whenever the stored data changes in a
- * way that an older build would not understand. `spec-versions.ts` lists the new fields, and
- * `manager/versions.ts` raises the version of a running cluster.
+ * Has the cluster version of this build, and the only checks of versions outside `migrations/`. The
+ * version increases whenever the stored data changes in a way that an older build would not
+ * understand. `manager/versions.ts` raises the version of a running cluster.
  */
+import { SwarmError } from '../../lib/errors.ts'
+import type { NodeDescription } from '../../proto/gen/objects.ts'
+import { OLDEST_RELEASE } from '../../rules/oldest-version.ts'
 import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
 export const CLUSTER_VERSION = 8
-/** A running swarm upgrades host by host from this version, and from nothing older. */
-export const OLDEST_VERSION = 7
+export const OLDEST_VERSION: number = OLDEST_RELEASE.clusterVersion
 
 /** What the managers of the previous version do not do, or do only in some swarms. */
-export type NewBehaviour = 'closed-ports' | 'start-first' | 'volume-defaults' | 'service-verdicts'
+export type NewBehaviour = 'closed-ports' | 'start-first' | 'volume-defaults' | 'service-verdicts' | 'refused-nodes'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the
@@ -23,6 +25,21 @@ export function isHeldBack(view: Pick<View, 'clusters'>, behaviour: NewBehaviour
   const { isOn = false, statedVersion = 0 } = cluster.production ?? {}
   if (behaviour === 'closed-ports') return !isOn || statedVersion < 6
   return behaviour !== 'start-first' || !isOn
+}
+
+/** Returns whether a node's release is below the floor. The version 0 means that it is unknown. */
+export function isTooOld(description: NodeDescription | undefined): boolean {
+  const version = description?.version ?? 0
+  return version > 0 && version < OLDEST_VERSION
+}
+
+/** Returns the refusal for a node that is too old. Its daemon logs this, and keeps its containers. */
+export function newTooOldError(): SwarmError {
+  return new SwarmError(
+    'failed-precondition',
+    `this node runs a release before ${OLDEST_RELEASE.name}, which is too old for this swarm: ` +
+      "run 'systemctl stop tsswarm' on it, and install the managers' release with its deploy/install.sh",
+  )
 }
 
 /** The cluster version from which the managers store volumes. */

@@ -223,9 +223,6 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
       listFollowed(view).map(({ name }) => name),
       "these services follow no tag after the restore, until you run 'tsswarm service follow resume NAME'",
     ),
-    spec?.waitsForVolumes !== true &&
-      homed.length > 0 &&
-      'the restore turns on --wait-for-volumes, so that no task starts without its data',
     spec?.autolockManagers === true && 'autolock stays on, with the unlock key of that time',
   ]
   return warnings.flatMap((warning) => warning || [])

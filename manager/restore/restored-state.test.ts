@@ -89,7 +89,7 @@ describe('a volume whose home is lost', () => {
 
     expect(swarm.reasons('db')).toEqual([expect.stringContaining('lives on n1, which is down')])
     expect(forecast.services).toMatchObject([{ text: 'waits for the data of volume data' }])
-    expect(forecast.warnings).toEqual([expect.stringContaining('--wait-for-volumes')])
+    expect(forecast.warnings).toEqual([])
   })
 
   test('waits for its backup even if it had no home yet when the swarm was saved', () => {

@@ -87,10 +87,7 @@ function changeCluster(view: View, host: Node, { replaced }: OldNodes, wallMs: n
   const object = {
     ...(replaced === undefined ? stored : revoke(stored, replaced, wallMs)),
     epoch: getUnusedEpoch(stored.epoch, wallMs),
-    // The old managers are shut out, so they must not hold the version back.
-    clusterVersion: Math.max(stored.clusterVersion, host.description?.version ?? 0),
-    // Otherwise a task would start on an empty volume, since its home is down.
-    spec: stored.spec && withRestoredMark({ ...stored.spec, waitsForVolumes: true }, host),
+    spec: stored.spec && withRestoredMark(stored.spec, host),
     backupSchedule: toRestoredSchedule(getBackupSchedule(view), hasScheduledVolume(view)),
   }
   return { kind: 'update', table: 'clusters', object }

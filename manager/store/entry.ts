@@ -58,8 +58,9 @@ export function decodeEntry(bytes: Uint8Array): StoreEntry {
 
 /**
  * Splits changes into groups that must each be applied atomically. A group covers one object, or
- * all tasks in one replica slot of a service. The groups are ordered by their first change. Removed
- * tasks are looked up in `before`, the previous state.
+ * all tasks in one replica slot of a service. The groups are ordered by their first change, but the
+ * cluster comes last, because its version says that a migration is complete. Removed tasks are
+ * looked up in `before`, the previous state.
  */
 export function groupChanges(
   changes: readonly Change[],
@@ -72,7 +73,8 @@ export function groupChanges(
     if (group === undefined) groups.set(key, [change])
     else group.push(change)
   }
-  return [...groups.values()]
+  const rankOf = ([first]: readonly Change[]): number => Number(first?.table === 'clusters')
+  return [...groups.values()].sort((a, b) => rankOf(a) - rankOf(b))
 }
 
 /**

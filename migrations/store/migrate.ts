@@ -1,31 +1,38 @@
 /**
  * Converts the stored objects of older releases. The leader writes the result to the log when it
- * raises the cluster version, so all managers keep the same data. A restore converts a backup in the
- * same way. Each step reads the data as it was before any step ran.
+ * raises the cluster version, so all managers keep the same data. A backup is converted in the same
+ * way when it is opened.
+ *
+ * A large swarm needs several log entries, and its leader can fail between them. The cluster's own
+ * change is in the last entry, so the next leader starts again. Each step must therefore leave a
+ * converted object as it is.
  */
 
 import type { Random } from '../../lib/random.ts'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import type { Change } from '../../manager/store/change.ts'
+import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { Cluster } from '../../proto/gen/objects.ts'
+import { markPresentBuilders } from './builders.ts'
 import { migrateServices } from './services.ts'
 import { migrateProduction, migrateVolumes } from './volumes.ts'
 
-/** Returns the changes that bring the data to this version. The cluster's own change comes last. */
-export function migrate(
-  view: View,
-  cluster: Cluster,
-  version: number,
-  random: Random,
-): readonly Change[] {
-  const object = {
-    ...cluster,
-    production: migrateProduction(cluster, random),
-    clusterVersion: version,
-  }
-  return [
-    ...migrateServices(view),
-    ...migrateVolumes(view),
-    { kind: 'update', table: 'clusters', object },
-  ]
+/** Each step converts the data of the versions below its number, and sees the earlier steps' work. */
+const STEPS: readonly (readonly [number, (view: View) => readonly Change[]])[] = [
+  [5, markPresentBuilders],
+  [8, migrateServices],
+  [8, migrateVolumes],
+]
+
+/** Returns the changes that bring the data to this build's version, or none if it has that version. */
+export function migrate(view: View, random: Random): readonly Change[] {
+  const [cluster] = view.clusters.list()
+  if (cluster === undefined || cluster.clusterVersion >= CLUSTER_VERSION) return []
+  const draft = new Draft(view)
+  for (const [version, step] of STEPS)
+    if (cluster.clusterVersion < version) draft.apply(step(draft.view))
+  const production =
+    cluster.clusterVersion < 8 ? migrateProduction(cluster, random) : cluster.production
+  const object = { ...cluster, production, clusterVersion: CLUSTER_VERSION }
+  return [...draft.changes, { kind: 'update', table: 'clusters', object }]
 }

@@ -7,6 +7,9 @@ import { setImmediate as pause } from 'node:timers/promises'
 import type { BackupCatalog, SavedBlob } from '../../api/backup/swarm-backups.ts'
 import { messageOf, refusal } from '../../lib/errors.ts'
 import { flagAt, integerAt, type Json, objectsAt, parseJson, textAt } from '../../lib/json/json.ts'
+import { systemRandom } from '../../lib/io/random.ts'
+import { newEntry } from '../../manager/store/entry.ts'
+import { migrate } from '../../migrations/store/migrate.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { SnapshotReader } from '../../manager/store/snapshot.ts'
 import type { Store } from '../../manager/store/store.ts'
@@ -37,7 +40,7 @@ export type OpenBackup = {
   ) => Promise<void>
 }
 
-/** Reads a backup file up to its images, calls `use`, and then lets go of the file. */
+/** Reads a backup file up to its images, migrates its state, calls `use`, and then lets go of the file. */
 export async function withBackup<T>(
   file: AsyncIterable<Uint8Array>,
   password: Uint8Array,
@@ -53,6 +56,9 @@ export async function withBackup<T>(
     }
     if (catalog.clusterVersion > CLUSTER_VERSION) throw newTooNew(catalog.version)
     const store = await readStore(reader.stream(catalog.storeBytes), catalog.version)
+    const { index, timeMs } = store.view()
+    const changes = migrate(store.view(), systemRandom)
+    store.apply(index + 1, newEntry(changes, { timeMs, wallMs: catalog.createdMs }))
     const readBlobs: OpenBackup['readBlobs'] = async (take) => {
       for (const blob of catalog.blobs)
         await take(blob, checkBlob(blob, reader.stream(blob.sizeBytes), newDamage))

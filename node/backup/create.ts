@@ -1,9 +1,7 @@
 /** Makes the backup file of one state of the swarm, as a stream. */
 import { setImmediate as pause } from 'node:timers/promises'
 import type { NewBackup, SavedBlob } from '../../api/backup/swarm-backups.ts'
-import { refusal } from '../../lib/errors.ts'
 import { getCluster, getRootCa } from '../../manager/ca/ca.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { listUnpublishedImages } from '../../manager/model/images/unpublished.ts'
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { saveView } from '../../manager/store/snapshot.ts'
@@ -25,12 +23,6 @@ export type CreateOptions = {
 }
 
 export async function createBackup(view: View, options: CreateOptions): Promise<NewBackup> {
-  // Before this version the store does not know the volumes, so a restore could not wait for them.
-  if (!supportsVersion(view, VOLUMES_SINCE))
-    throw refusal(
-      'the swarm has a manager with an older version: upgrade all managers first',
-      'failed-precondition',
-    )
   const store: Uint8Array[] = []
   for (const chunk of saveView(view)) {
     store.push(chunk)

@@ -1,6 +1,6 @@
 /** Runs the `BackupRunner` while this node is a manager, and carries out its writes and backups. */
 
-import type { NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
+import type { SwarmBackups } from '../../api/backup/swarm-backups.ts'
 import type { StoredSwarmBackups, SwarmFile } from '../../engine/volumes/backup/backups.ts'
 import { parsePassword } from '../../engine/volumes/backup/credentials.ts'
 import { messageOf } from '../../lib/errors.ts'
@@ -9,7 +9,6 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { type BackupOrder, BackupRunner } from '../../manager/backups/runner.ts'
 import { localCaller } from '../../manager/manager.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../../manager/model/cluster-version.ts'
 import {
   type BackupRunResult,
   type BackupScheduleChange,
@@ -104,7 +103,7 @@ export class RunnerShell implements LoopPart {
     const open = async (): Promise<SwarmFile> => {
       const made = await files.create(password, AbortSignal.any([signal, over.signal]))
       missingImages = made.catalog.missingImages.map(({ name }) => name).join(', ')
-      return toSwarmFile(made)
+      return { blobs: made.catalog.blobs, readStart: made.readStart, readBlobs: made.readBlobs }
     }
     // An earlier backup may hold the only copy of an image that is missing now.
     const findRetention = () => (missingImages === '' ? keep : undefined)
@@ -114,15 +113,4 @@ export class RunnerShell implements LoopPart {
       .finally(() => over.abort())
     return { snapshot, bytes, ...newError(''), missingImages, isChecked: checks, place }
   }
-}
-
-/** While the swarm has managers of an older version, they must find the whole file in one snapshot. */
-export function toSwarmFile({ catalog, readStart, readBlobs }: NewBackup): SwarmFile {
-  const { blobs, clusterVersion } = catalog
-  if (clusterVersion >= SAFE_DEPLOYMENTS_SINCE) return { blobs, readStart, readBlobs }
-  async function* readWhole(): AsyncGenerator<Uint8Array, void> {
-    yield* readStart(blobs)
-    yield* readBlobs(blobs)
-  }
-  return { blobs: [], readStart: readWhole, readBlobs }
 }

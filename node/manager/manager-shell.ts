@@ -14,7 +14,6 @@ import { sliceEvent } from '../../manager/event-slices.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Manager } from '../../manager/manager.ts'
 import type { ManagerInput, ManagerOutput, SessionInput } from '../../manager/manager-interface.ts'
-import { supportsVersion } from '../../manager/model/cluster-version.ts'
 import { newStopped, newStopping } from '../../manager/refusals.ts'
 import type { Change } from '../../manager/store/change.ts'
 import { Runner } from '../../manager/store/runner.ts'
@@ -127,8 +126,6 @@ export class ManagerShell implements LoopPart {
     })
     this.#memberLists = new MemberLists({
       ...options,
-      // A new member has an empty store, so it cannot know the version of the others.
-      mayHaveOldManagers: () => this.view().index === 0 || !supportsVersion(this.view(), 3),
       onAnswer: (input) => {
         if (!this.#isClosed) this.#port?.push(input)
         options.loop.wake()

@@ -4,7 +4,6 @@
  * of the unknown sender, which would only confirm itself.
  */
 
-import { isCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ConsensusInput } from '../../manager/consensus/consensus-interface.ts'
 import { controlService, type RaftMembers } from '../../proto/gen/control.ts'
@@ -21,8 +20,6 @@ export type MemberListsOptions = {
   readonly identity: () => TransportIdentity
   /** Returns the addresses of the other managers that this node knows. */
   readonly listManagers: () => readonly string[]
-  /** Returns whether the cluster may still have managers that are too old to answer probes. */
-  readonly mayHaveOldManagers: () => boolean
   readonly onAnswer: (input: ConsensusInput) => void
   readonly log: Log
 }
@@ -43,16 +40,13 @@ export class MemberLists {
   }
 
   async #askAt(addr: string): Promise<void> {
-    const { epoch, mayHaveOldManagers, onAnswer, log } = this.#options
+    const { epoch, onAnswer, log } = this.#options
     this.#asked.add(addr)
     try {
       const list = await this.#fetch(addr)
-      if (list === undefined) onAnswer({ kind: 'no-member-list' })
-      else if (list.epoch === epoch) onAnswer({ kind: 'member-list', list })
+      if (list?.epoch === epoch) onAnswer({ kind: 'member-list', list })
     } catch (error) {
-      if (isCode(error, 'unimplemented') && mayHaveOldManagers())
-        onAnswer({ kind: 'no-member-list' })
-      else log.debug({ addr, error: String(error) }, 'could not get a list of members')
+      log.debug({ addr, error: String(error) }, 'could not get a list of members')
     } finally {
       this.#asked.delete(addr)
     }

@@ -6,7 +6,6 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isFenced } from '../../manager/model/disconnect.ts'
 import { isDead } from '../../manager/model/task.ts'
 import type { View } from '../../manager/store/view.ts'
-import { EXTENSIONS_SINCE } from '../../rules/data/fence.ts'
 import type { ManagerShell } from './manager-shell.ts'
 
 const WAIT_MS = 3_000
@@ -37,7 +36,6 @@ export async function pauseFencedNodes(
 function listFencedNodes(view: View): readonly string[] {
   return [...view.nodes.list()]
     .filter(({ status }) => status?.state === 'ready')
-    .filter(({ description }) => (description?.version ?? 0) >= EXTENSIONS_SINCE)
     .map(({ id }) => id)
     .filter((id) => [...view.tasks.by('node', id)].some((task) => isFenced(task) && !isDead(task)))
 }

@@ -74,7 +74,7 @@ export class StreamBroker {
       throw new SwarmError(
         'unavailable',
         (await isTold)
-          ? `node ${nodeId} got the request but did not connect: it cannot reach ${this.#options.addr()}, or has an older version`
+          ? `node ${nodeId} got the request but did not connect: it cannot reach ${this.#options.addr()}`
           : `node ${nodeId} cannot be reached: it is down, or there is no leader`,
       )
     } finally {

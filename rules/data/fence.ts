@@ -11,8 +11,6 @@ const RETURN_MAX_MS = 3_600 * SECOND_MS
  * does that when it gives up after 10 s, so only an end within this time counts.
  */
 export const GOODBYE_ANSWER_MS: number = 5 * SECOND_MS
-/** The first cluster version whose daemons know that a fence can be put off. */
-export const EXTENSIONS_SINCE = 5
 /**
  * Before `tsswarm upgrade` restarts a manager that the quorum needs, it writes a number of
  * milliseconds to this file on the other hosts. Their agents pause that long, or until it is gone.

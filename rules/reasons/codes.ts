@@ -21,7 +21,7 @@ type UpdateCode =
   | 'canary-failed-task'
 
 /** The codes of `NodeStatus.message`. */
-type NodeCode = 'shut-down' | 'not-returned' | 'restored' | 'awaited' | 'cloned'
+type NodeCode = 'shut-down' | 'not-returned' | 'restored' | 'awaited' | 'cloned' | 'too-old'
 
 /** The codes of a node's warnings. Only a warning that is a problem has one. */
 const WARNING_CODES = ['no-task-network', 'broken-containerd'] as const

@@ -1,8 +1,5 @@
 /** Says which nodes may decide what a tag means (docs/images.md#builders). */
-import { findReference, formatReference } from '../../../lib/docker/image-reference.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
-import type { Change } from '../../store/change.ts'
-import type { View } from '../../store/view.ts'
 import { nameOfNode } from '../node.ts'
 
 /** Only an administrator may change this label of a node. */
@@ -33,26 +30,4 @@ export function warnOfDemotion(node: Node, spec: Node['spec']): readonly string[
   return [
     `${name} is no builder any more, so a tag that it has built may mean an older image: to prevent that, run 'tsswarm node update --label-add ${BUILDER_LABEL}=true ${name}'`,
   ]
-}
-
-/** Marks the workers whose builds an upgraded swarm runs, so that their next builds count too. */
-export function markPresentBuilders(view: View): readonly Change[] {
-  const used = new Set(
-    [...view.services.list()].map(({ spec }) => {
-      const reference = findReference(spec?.task?.container?.image ?? '')
-      return reference && (reference.digest ?? formatReference(reference))
-    }),
-  )
-  return [...view.nodes.list()].flatMap((node): readonly Change[] => {
-    const { spec, description } = node
-    const isUsed = description?.loadedImages.some(
-      ({ name, digest, origin }) =>
-        origin?.built && !origin.pushed && (used.has(digest) || used.has(name)),
-    )
-    if (!isUsed || spec === undefined || isBuilder(node) || findBuilderMark(node) !== undefined)
-      return []
-    const labels = new Map(spec.annotations?.labels).set(BUILDER_LABEL, 'true')
-    const annotations = { name: spec.annotations?.name ?? '', labels }
-    return [{ kind: 'update', table: 'nodes', object: { ...node, spec: { ...spec, annotations } } }]
-  })
 }

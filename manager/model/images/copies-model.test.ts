@@ -46,7 +46,7 @@ function viewOf({ hosts, uses }: Swarm): View {
   const specsOf = (use: Use) =>
     BUILDS.filter((build) => uses.get(build) === use).flatMap((build) => userOf(build).spec ?? [])
   return storeWith({
-    clusters: [cluster({ clusterVersion: 4 })],
+    clusters: [cluster()],
     nodes: hosts.map(({ id, flaw, builds, isUp }) =>
       holder(
         id,

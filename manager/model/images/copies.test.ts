@@ -17,7 +17,7 @@ const COPY = holder('w2', [buildOf(1, { name: '' })])
 const { spec } = userOf(1)
 
 function viewOf(world: World): View {
-  const clusters = [cluster({ clusterVersion: 4 })]
+  const clusters = [cluster()]
   return storeWith({
     clusters,
     nodes: [BUILDER, holder('w2')],
@@ -54,8 +54,7 @@ test.each<[string, World]>([
     },
   ],
   ['its only node is down', { nodes: [LOST, holder('w2')] }],
-  ['a manager is older', { clusters: [cluster({ clusterVersion: 3 })] }],
-  ...[{ version: 3 }, { diskFull: true }, { imagePort: 0 }].map((description): [string, World] => [
+  ...[{ diskFull: true }, { imagePort: 0 }].map((description): [string, World] => [
     `the other node has ${JSON.stringify(description)}`,
     { nodes: [BUILDER, holder('w2', [], { description })] },
   ]),

@@ -9,7 +9,6 @@ import type { LoadedImage, Node } from '../../../proto/gen/objects.ts'
 import { isTerminal } from '../../../proto/task-state.ts'
 import { IMAGE_COPIES_MAX } from '../../../rules/node-reports.ts'
 import type { View } from '../../store/view.ts'
-import { supportsVersion } from '../cluster-version.ts'
 import { isNodeReady, matchesPlatform } from '../node.ts'
 import { getState } from '../task.ts'
 import { canServe, ImageHolders, listReferences } from './holders.ts'
@@ -23,8 +22,6 @@ export type ScarceImage = {
   readonly takers: readonly Node[]
 }
 
-/** The first version in which nodes report and take copies. */
-const COPIES_SINCE = 4
 const COPIES_MIN = 2
 /** Each taker is allowed to read the image, so there are only enough to survive a few refusals. */
 const TAKERS_MAX = 3
@@ -40,7 +37,7 @@ export function listUsedImages(view: View): readonly ImageReference[] {
 /** Returns the used images that were built or loaded, and that fewer than two ready nodes have. */
 export function listScarceImages(view: View): readonly ScarceImage[] {
   const all = new ImageHolders(view)
-  if (all.isEmpty || !supportsVersion(view, COPIES_SINCE)) return []
+  if (all.isEmpty) return []
   const used = listUsedImages(view).map((each) => all.pin(each))
   return [...new Map(used.map((each) => [each.digest, each]))].flatMap(([digest, reference]) => {
     const found = digest === undefined ? undefined : all.find(reference)
@@ -55,7 +52,7 @@ export function listScarceImages(view: View): readonly ScarceImage[] {
   })
 }
 
-/** Returns the nodes that have or are fetching the image for a task. Older nodes report no copies. */
+/** Returns the nodes that have or are fetching the image for a task. */
 function listRunners(view: View, { digest }: LoadedImage): readonly Node[] {
   return [...view.tasks.by('image', digest)]
     .filter((task) => !isTerminal(getState(task)) && !task.status?.error)
@@ -83,8 +80,8 @@ function listTakers(view: View, image: LoadedImage, having: ReadonlySet<string>)
 }
 
 function canTake(node: Node): boolean {
-  const { version = 0, diskFull = false, imageCopies = [] } = node.description ?? {}
+  const { diskFull = false, imageCopies = [] } = node.description ?? {}
   return (
-    canServe(node) && version >= COPIES_SINCE && !diskFull && imageCopies.length < IMAGE_COPIES_MAX
+    canServe(node) && !diskFull && imageCopies.length < IMAGE_COPIES_MAX
   )
 }

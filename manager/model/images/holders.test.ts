@@ -1,12 +1,10 @@
 /** Tests which build a tag means, and which names stay away from Docker Hub. */
 import { expect, test } from 'vitest'
 import { formatReference, parseReference } from '../../../lib/docker/image-reference.ts'
-import { cluster, service, storeWith, task, type World } from '../../../test/build.ts'
+import { service, storeWith, task, type World } from '../../../test/build.ts'
 import { buildOf, digestOfBuild, holder, userOf } from '../../../test/held-images.ts'
-import { lookAtAll } from '../../../test/orchestration.ts'
 import { listNow } from '../../../test/problems.ts'
 import type { View } from '../../store/view.ts'
-import { reconcileVersions } from '../../versions.ts'
 import { findBuiltName, findImageReader, locateImage } from '../image-peers.ts'
 import { BUILDER_LABEL, warnOfDemotion } from './builders.ts'
 import { ImageHolders } from './holders.ts'
@@ -130,24 +128,6 @@ test.each([
   expect([pin(viewOf()), pin(viewOf(MARKED))]).toEqual([undefined, digestOfBuild(1)])
   expect(findBuiltName(viewOf(), { image: name, allTags: false })).toEqual({ whereabouts })
   expect(listNow(viewOf()).map(({ cause }) => cause)).toContain('that node is not a builder')
-})
-
-test('an upgrade marks the workers whose builds are deployed', () => {
-  const nodes = [
-    holder('m1', [], { description: { version: 5 }, spec: { role: 'manager' } }),
-    holder('w1', [buildOf(1)]),
-    holder('w2', [buildOf(2)]),
-  ]
-  const view = storeWith({
-    clusters: [cluster({ clusterVersion: 4 })],
-    nodes,
-    services: [userOf(1)],
-  }).view()
-
-  expect(lookAtAll(reconcileVersions, view).changes).toMatchObject([
-    { table: 'clusters' },
-    { object: { id: 'w1', ...MARKED } },
-  ])
 })
 
 test.each(['me/shop:7', 'nginx:7', 'r.example/shop:7'])(

@@ -13,7 +13,6 @@ import { isOfficialImage } from '../../../lib/docker/official-images.ts'
 import type { LoadedImage, Node } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { View } from '../../store/view.ts'
-import { BUILDERS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { nameOfNode } from '../node.ts'
 import { isBuilder } from './builders.ts'
 
@@ -53,7 +52,7 @@ export class ImageHolders {
   find(reference: ImageReference): HeldImage | 'ambiguous' | undefined {
     const all = this.#list(reference)
     if (reference.digest !== undefined) return all[0]
-    const trusted = all.filter((each) => this.#isTrusted(each))
+    const trusted = all.filter((each) => isBuilder(each.node))
     const held = trusted.length > 0 ? trusted : all
     const served = held.filter(({ node }) => canServe(node))
     if (served.some(({ image }) => image.origin === undefined)) return findAgreed(served)
@@ -72,7 +71,7 @@ export class ImageHolders {
     if (reference.digest !== undefined) return this.isPrivate(reference) ? found : undefined
     if (found.image.name !== '' && found.image.origin.pushed) return undefined
     const isOfBuilder = (held: HeldImage): boolean =>
-      this.#isTrusted(held) && held.image.origin?.pushed === false
+      isBuilder(held.node) && held.image.origin?.pushed === false
     if (this.#list(reference).some(isOfBuilder)) return found
     const isFree = isPlainName(reference) && !isOfficialImage(reference.repository)
     return isFree && found.image.origin.built ? found : undefined
@@ -108,7 +107,7 @@ export class ImageHolders {
   /** Whether a node that is no builder has built the image, and has not pushed it. */
   isStray(held: HeldImage): boolean {
     const { name, origin } = held.image
-    return name !== '' && origin?.built === true && !origin.pushed && !this.#isTrusted(held)
+    return name !== '' && origin?.built === true && !origin.pushed && !isBuilder(held.node)
   }
 
   /** Adds the digest to a tag that means one of the nodes' images. */
@@ -132,13 +131,6 @@ export class ImageHolders {
     return [...this.#byName.keys()]
       .filter((name) => name.startsWith(start))
       .flatMap((name) => findReference(name) ?? [])
-  }
-
-  /** The workers that build for a swarm are marked only when all managers have been upgraded. */
-  #isTrusted({ node, image }: HeldImage): boolean {
-    if (isBuilder(node)) return true
-    const isBuilt = image.origin?.built === true && image.name.startsWith(`${DOCKER_HUB}/`)
-    return isBuilt && !supportsVersion(this.#view, BUILDERS_SINCE)
   }
 
   #list(reference: ImageReference): readonly HeldImage[] {
