@@ -10,6 +10,7 @@ import {
   mkdirSync,
   mkdtempSync,
   readFileSync,
+  realpathSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
@@ -74,8 +75,13 @@ test.each([
   mkdirSync(join(release, 'manager', 'model'), { recursive: true })
   const source = `export const CLUSTER_VERSION = ${version}\n`
   writeFileSync(join(release, 'manager', 'model', 'cluster-version.js'), source)
-  cpSync('/bin/sh', join(release, 'bin', 'node'), { dereference: true })
-  const daemon = spawn(join(release, 'bin', 'node'), ['-c', 'read _', `${release}/node/main.js`, 'x'])
+  cpSync(realpathSync('/bin/sh'), join(release, 'bin', 'node'))
+  const daemon = spawn(join(release, 'bin', 'node'), [
+    '-c',
+    'read _',
+    `${release}/node/main.js`,
+    'x',
+  ])
   onTestFinished(() => void daemon.kill())
   await once(daemon, 'spawn')
   program('programs/ls', 'exit 2')

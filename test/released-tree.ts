@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } 
 import { join } from 'node:path'
 import { objectAt, parseJson, textAt } from '../lib/json/json.ts'
 
-export const LAST_RELEASE = 'ef670a8'
+export const LAST_RELEASE = '5cd770a'
 
 const ROOT = join(import.meta.dirname, '..')
 const LOCK = 'package-lock.json'

@@ -34,7 +34,8 @@ export function listFenceWarnings(
     const node = pending.find((each) => textAt(each, 'ID') === textAt(task, 'NodeID'))
     const limitMs =
       Math.floor((getStopAfterMs(task) + getExtensionMs(RESTART_RETURN_MS)) / 1_000) * 1_000
-    if (node === undefined || !holdsQuorum(node, swarm.nodes) || plan.timeoutMs <= limitMs) return []
+    if (node === undefined || !holdsQuorum(node, swarm.nodes) || plan.timeoutMs <= limitMs)
+      return []
     return `WARNING: task ${nameOfTask(task, swarm.services)} stops if the daemon of ${nameOfNode(node)} needs over ${formatMilliseconds(limitMs)} to start`
   })
 }

@@ -203,7 +203,11 @@ describe('a fenced task on node a', () => {
   test.each([
     ['a b:leader', 90_000, []],
     ['a:leader', 55_000, []],
-    ['a:leader', 90_000, ['WARNING: task db (t1) stops if the daemon of a needs over 59s to start']],
+    [
+      'a:leader',
+      90_000,
+      ['WARNING: task db (t1) stops if the daemon of a needs over 59s to start'],
+    ],
     ['a:leader b:manager c:manager', 90_000, []],
   ] as const)('gets its warnings in %s, with a timeout of %d ms', (nodes, timeoutMs, warnings) => {
     expect(listFenceWarnings(swarmOf(nodes), { ...planOf(), timeoutMs })).toEqual(warnings)

@@ -112,7 +112,13 @@ export function judgeRestart(
 export function judgeHosts(hosts: readonly Examined[], { target }: Plan): readonly Problem[] {
   const name = `tsswarm ${toOwnVersion(target.version)}`
   if (target.clusterVersion < OLDEST_RELEASE.clusterVersion)
-    return [{ host: name, cause: `it is older than ${OLDEST_RELEASE.name}`, fix: 'choose a newer release' }]
+    return [
+      {
+        host: name,
+        cause: `it is older than ${OLDEST_RELEASE.name}`,
+        fix: 'choose a newer release',
+      },
+    ]
   const problems = hosts.flatMap((host) => [...judgeHost(host, target)])
   const managers = hosts.filter(({ node }) => isManager(node))
   // The store has the format of the oldest manager. A manager that is left out can only be older.

@@ -251,13 +251,10 @@ test('a clone is a problem while it reports, and does not keep its node up', () 
   expect(swarm.problems).toHaveLength(1)
 })
 
-test.each([
-  [4, 0],
-  [5, 8],
-])('cluster version %i stores %i clones of a node', (version, count) => {
-  const swarm = new Swarm(version)
+test('at most eight clones of a node are stored', () => {
+  const swarm = new Swarm()
   for (let at = 0; at < 20; at++)
     swarm.handle(handleCloneReport, { hostname: '', addr: `10.0.0.${at}` })
 
-  expect(swarm.node.clones).toHaveLength(count)
+  expect(swarm.node.clones).toHaveLength(8)
 })

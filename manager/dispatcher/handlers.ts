@@ -246,11 +246,7 @@ function toAbsentNode(node: Node, request: NodeLeave, context: HandlerContext): 
   const { now } = context
   if (!request.announceReturn)
     return {
-      ...toDownNode(
-        context,
-        node,
-        request.isShutdown ? ABSENCES.shutDown : ABSENCES.left,
-      ),
+      ...toDownNode(context, node, request.isShutdown ? ABSENCES.shutDown : ABSENCES.left),
       description: node.description && { ...node.description, attachments: [] },
     }
   const addr = node.status?.addr ?? ''

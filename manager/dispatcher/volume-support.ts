@@ -1,18 +1,13 @@
 /** Decides how much of a node's list of volumes and copies the managers store. */
-import {
-  encodeNodeCopy,
-  type NodeCopy,
-  type VolumeSupport,
-} from '../../proto/gen/objects.ts'
+import { encodeNodeCopy, type NodeCopy, type VolumeSupport } from '../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
-import type { View } from '../store/view.ts'
 
 /** A node must fit into one log entry, also with the most volumes and the longest names. */
 const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
-export function toStoredSupport(_support: VolumeSupport): VolumeSupport {
+export function toStoredSupport(support: VolumeSupport): VolumeSupport {
   const volumes = support.volumes.map((volume) =>
     /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )

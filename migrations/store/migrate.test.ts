@@ -10,17 +10,20 @@ import { migrate } from './migrate.ts'
 test.each([
   [4, ['true', undefined]],
   [5, [undefined, undefined]],
-])(`in data of version %d, the workers get the ${BUILDER_LABEL} labels %j`, (clusterVersion, marks) => {
-  const store = storeWith({
-    clusters: [cluster({ clusterVersion })],
-    nodes: [holder('w1', [buildOf(1)]), holder('w2', [buildOf(2)])],
-    services: [userOf(1)],
-  })
+])(
+  `in data of version %d, the workers get the ${BUILDER_LABEL} labels %j`,
+  (clusterVersion, marks) => {
+    const store = storeWith({
+      clusters: [cluster({ clusterVersion })],
+      nodes: [holder('w1', [buildOf(1)]), holder('w2', [buildOf(2)])],
+      services: [userOf(1)],
+    })
 
-  applyTo(store, migrate(store.view(), newSeededRandom(1)))
+    applyTo(store, migrate(store.view(), newSeededRandom(1)))
 
-  expect(['w1', 'w2'].map((id) => findBuilderMark(store.view().nodes.get(id)))).toEqual(marks)
-})
+    expect(['w1', 'w2'].map((id) => findBuilderMark(store.view().nodes.get(id)))).toEqual(marks)
+  },
+)
 
 test('the next leader completes a migration of which only the first entry was committed', () => {
   const old = cluster({ clusterVersion: 4 })

@@ -23,7 +23,7 @@ type Use = (typeof USES)[number]
 type Swarm = { readonly hosts: readonly Host[]; readonly uses: ReadonlyMap<number, Use> }
 
 const BUILDS = [1, 2, 3]
-const FLAWS = ['none', 'none', 'none', 'full', 'old', 'off'] as const
+const FLAWS = ['none', 'none', 'none', 'full', 'off'] as const
 const USES = ['none', 'service', 'rollback', 'stack'] as const
 
 function newSwarm(random: Random): Swarm {
@@ -55,7 +55,6 @@ function viewOf({ hosts, uses }: Swarm): View {
           status: { state: isUp ? 'ready' : 'down' },
           description: {
             diskFull: flaw === 'full',
-            version: flaw === 'old' ? 3 : 4,
             imagePort: flaw === 'off' ? 0 : 2_377,
           },
         },

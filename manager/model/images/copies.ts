@@ -81,7 +81,5 @@ function listTakers(view: View, image: LoadedImage, having: ReadonlySet<string>)
 
 function canTake(node: Node): boolean {
   const { diskFull = false, imageCopies = [] } = node.description ?? {}
-  return (
-    canServe(node) && !diskFull && imageCopies.length < IMAGE_COPIES_MAX
-  )
+  return canServe(node) && !diskFull && imageCopies.length < IMAGE_COPIES_MAX
 }

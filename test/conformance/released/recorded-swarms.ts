@@ -75,7 +75,7 @@ serve() { name=$1; shift; tsswarm service create --quiet --name "$name" --stop-g
 
 echo one >pw; V=1 tsswarm stack deploy --quiet --file shop.yaml shop
 echo two >pw; V=2 tsswarm stack deploy --quiet --file shop.yaml shop
-tsswarm stack env set shop 'GREETING=grüß dich'
+tsswarm stack env update shop 'GREETING=grüß dich'
 tsswarm stack deploy --quiet --file preview.yaml --expires 365d shop-pr-1
 
 tsswarm network create --driver overlay --attachable app

@@ -1,6 +1,6 @@
 /**
- * Opens the state directory of a released version with the code that a daemon uses at startup, and
- * serves the API from it. Only containerd is simulated, because its data was not recorded.
+ * Opens the state directory of a released version with the code that a daemon uses at startup,
+ * migrates it, and serves the API from it. Only containerd is simulated, because its data was not recorded.
  */
 import { join } from 'node:path'
 import { newApi } from '../../../api/server/server.ts'
@@ -13,8 +13,10 @@ import { systemRandom } from '../../../lib/io/random.ts'
 import { silentLog } from '../../../lib/log.ts'
 import { loadSnapshot } from '../../../manager/consensus/persist.ts'
 import { Replica } from '../../../manager/replica.ts'
+import { newEntry } from '../../../manager/store/entry.ts'
 import type { Store } from '../../../manager/store/store.ts'
 import { openWal } from '../../../manager/wal/wal.ts'
+import { migrate } from '../../../migrations/store/migrate.ts'
 import { AuditFiles } from '../../../node/audit/audit-files.ts'
 import { parseAuditSettings } from '../../../node/audit/audit-settings.ts'
 import { readDataKeys } from '../../../node/identity/data-keys.ts'
@@ -97,7 +99,11 @@ function openStore(
     replica.install(snapshot.index, decodeSnapshotPayload(snapshot.data).store)
   for (const { index, term, type, data } of opened.entries)
     replica.apply({ index, term, data: type === 'normal' ? data : new Uint8Array() })
-  return { store: replica.store, nodeId: claims.nodeId }
+  const { store } = replica
+  const { index, timeMs } = store.view()
+  const changes = migrate(store.view(), systemRandom)
+  store.apply(index + 1, newEntry(changes, { timeMs, wallMs: Date.now() }))
+  return { store, nodeId: claims.nodeId }
 }
 
 /** Loads the standalone containers and local networks. Containers that were running still run. */

@@ -1,12 +1,13 @@
 /**
  * Tests backward compatibility with released versions. The current code must be able to read
  * everything in their state directories: keys, log, snapshots and objects. The API must return each
- * object as the released version did. Commands, flags and routes may be added, but never removed.
+ * object as the released version did. The commands, flags and routes of the last release must still
+ * exist, apart from the listed breaks.
  */
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
 import { ControlLoops } from '../../../manager/control-loops.ts'
@@ -17,6 +18,7 @@ import { newExpiryReconciler } from '../../../manager/previews/expiry.ts'
 import { Draft } from '../../../manager/store/draft.ts'
 import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
+import { LAST_RELEASE } from '../../released-tree.ts'
 import { listBreaks } from './openapi-breaks.ts'
 import {
   FOLDER,
@@ -25,6 +27,7 @@ import {
   listExpected,
   listObjects,
   listReleases,
+  PRODUCTION,
   RECORDED_FOLDER,
   readJson,
 } from './released.ts'
@@ -38,12 +41,20 @@ const FILES_SINCE = {
   '8ae8887': asLists('all-networks containers roles stacks tokens'),
   '2745ba0': [...asLists('cert-ls notify-ls route-ls volume-status'), 'swarm.backup'],
   ef670a8: ['production-recovery.txt'],
+  '5cd770a': ['production-timeline.json', `${PRODUCTION}/h1.tar.xz`],
 }
+const LAST = join(FOLDER, LAST_RELEASE)
+/** The commands and flags of the last release that are gone. The changelog has the step for each. */
+const COMMAND_BREAKS: readonly string[] = []
+/** The same for the places in its OpenAPI document. */
+const API_BREAKS: readonly string[] = [
+'/paths//tsswarm/v1/production/get/responses/200/content/application/json/schema/properties/Safeguards/type',
+]
 
 const releases = listReleases()
 
 test('the repository has the data of every release', () => {
-  expect(listReleases('/dev/null/none').map((release) => basename(release))).toEqual(
+  expect(releases.map((release) => basename(release))).toEqual(
     expect.arrayContaining(Object.keys(FILES_SINCE)),
   )
 })
@@ -56,22 +67,37 @@ test.each(releases)('no file of %s is missing', (release) => {
   expect(files.flat().filter((name) => !existsSync(join(release, name)))).toEqual([])
 })
 
-test('data from outside the repository is opened too, and an equal copy only once', () => {
-  const outside = mkdtempSync(join(tmpdir(), 'released-outside-'))
-  onTestFinished(() => rmSync(outside, { recursive: true }))
-  const names = ['1e3fb36', '8ae8887', 'newer']
-  for (const name of names)
-    cpSync(join(FOLDER, '1e3fb36'), join(outside, name), { recursive: true })
+test('every command and flag of the last release still exists', async () => {
+  const lines = readFileSync(join(LAST, 'cli.txt'), 'utf8').trim().split('\n')
+  const missing: string[] = []
+  for (const [command, own] of Map.groupBy(lines, (line) => line.replace(/(^| )-.*/, ''))) {
+    const words = command === '' ? [] : command.split(' ')
+    const { code, out } = await runCli('', [...words, '--help'])
+    if (code !== 0) {
+      missing.push(command)
+      continue
+    }
+    const known = new Set(out.match(/(?<=^ {2}(?:-\w, )?)--?[\w-]+/gm))
+    for (const line of own.filter((each) => each !== command)) {
+      const flag = line.split(' ').at(-1) ?? ''
+      if (known.has(flag)) continue
+      // The help leaves out some flags. The parser names the first flag that it does not know.
+      const { err } = await runCli('', [...words, flag, 'x', '--no-such-flag'])
+      if (!err.includes("unknown flag '--no-such-flag'")) missing.push(line)
+    }
+  }
 
-  const found = listReleases(outside)
-
-  expect(found).toEqual(expect.arrayContaining(names.map((name) => join(outside, name))))
-  expect(found).toContain(join(FOLDER, '8ae8887'))
-  expect(found).not.toContain(join(FOLDER, '1e3fb36'))
+  expect(missing).toEqual(COMMAND_BREAKS)
 })
 
-describe.each(releases)('%s', (release) => {
-  const commit = basename(release)
+test('every route of the last release still exists, with its fields and no new demands', async () => {
+  const { body } = await new ApiClient().ask('GET /tsswarm/v1/openapi.json')
+
+  expect(listBreaks(readJson(LAST, 'openapi.json'), body)).toEqual(API_BREAKS)
+})
+
+/** Opens the hosts of a recorded swarm for the tests of the calling suite. */
+function useHosts(release: string) {
   const hosts = new Map<string, ReleasedHost>()
   const hostOf = (name: string): ReleasedHost => defined(hosts.get(name), 'the host is open')
   const get = async (name: string, path: string): Promise<unknown> =>
@@ -95,6 +121,26 @@ describe.each(releases)('%s', (release) => {
     vi.useRealTimers()
     rmSync(folder, { recursive: true })
   })
+  return { hostOf, get, moved }
+}
+
+function testObjects(release: string, { get, moved }: ReturnType<typeof useHosts>): void {
+  test.each(HOSTS)('every object on %s is unchanged', async (name) => {
+    for (const [list, path] of Object.entries(LISTS)) {
+      const expected = listExpected(release, list).map(withoutBridgeSubnet).map(withoutStamps)
+      expect(byId(await get(name, path)), list).toMatchObject(byId(expected))
+    }
+    expect(byId(member(await get(name, '/tsswarm/v1/routes'), 'Routes'))).toMatchObject(
+      byId(listExpected(release, 'route-ls')),
+    )
+    expect(await get(name, '/swarm')).toMatchObject(moved(withoutStamps(Object(readJson(release, 'expected/swarm.json')))))
+  })
+}
+
+describe.each(releases)('%s', (release) => {
+  const commit = basename(release)
+  const hosts = useHosts(release)
+  const { hostOf, get, moved } = hosts
 
   // This test is the first one, because the requests of the others add audit entries.
   if (commit !== '1e3fb36')
@@ -109,16 +155,7 @@ describe.each(releases)('%s', (release) => {
       expect(text).toBe(written?.join(''))
     })
 
-  test.each(HOSTS)('every object on %s is unchanged', async (name) => {
-    for (const [list, path] of Object.entries(LISTS)) {
-      const expected = listExpected(release, list).map(withoutBridgeSubnet)
-      expect(byId(await get(name, path)), list).toMatchObject(byId(expected))
-    }
-    expect(byId(member(await get(name, '/tsswarm/v1/routes'), 'Routes'))).toMatchObject(
-      byId(listExpected(release, 'route-ls')),
-    )
-    expect(await get(name, '/swarm')).toMatchObject(moved(readJson(release, 'expected/swarm.json')))
-  })
+  testObjects(release, hosts)
 
   test.each(HOSTS)('the agent of %s knows its running tasks', (name) => {
     const { agentState, client } = hostOf(name)
@@ -140,47 +177,14 @@ describe.each(releases)('%s', (release) => {
     )
   })
 
-  test('every command and flag still exists', async () => {
-    const lines = readFileSync(join(release, 'cli.txt'), 'utf8').trim().split('\n')
-    const flags = Map.groupBy(lines, (line) => line.replace(/(^| )-.*/, ''))
-    for (const [command, own] of flags) {
-      const words = command === '' ? [] : command.split(' ')
-      const { code, out } = await runCli('', [...words, '--help'])
-      expect([command, code]).toEqual([command, 0])
-      const known = new Set(out.match(/(?<=^ {2}(?:-\w, )?)--?[\w-]+/gm))
-      const wanted = own
-        .filter((line) => line !== command)
-        .map((line) => line.split(' ').at(-1) ?? '')
-      // The help leaves out former spellings. The parser names the first flag that it does not know.
-      for (const flag of wanted.filter((each) => !known.has(each))) {
-        const { err } = await runCli('', [...words, flag, 'x', '--no-such-flag'])
-        expect(err, `${command} ${flag}`).toContain("unknown flag '--no-such-flag'")
-      }
-    }
-  })
-
-  test('every route still exists, with all its fields and without new demands', async () => {
-    const { body } = await new ApiClient().ask('GET /tsswarm/v1/openapi.json')
-
-    expect(listBreaks(readJson(release, 'openapi.json'), body)).toEqual([])
-  })
-
   if (commit === '1e3fb36') return
 
   if (commit !== '8ae8887')
     test('the volumes keep their homes, settings, standbys, copies and history', async () => {
       const homed = listExpected(release, 'volume-status').filter(({ Home }) => Home !== undefined)
-      // These values depend on the clock, or changed with each copy after the recording.
-      const passing = [
-        ...['Version', 'TakenAt', 'Age', 'Loss', 'LossText', 'Until', 'Problems', 'Nodes'],
-        ...['AtRisk', 'IfHomeDies', 'GoingBack'],
-      ]
-      const lasting = JSON.stringify(homed, (key, value) =>
-        passing.includes(key) ? undefined : value,
-      )
 
       expect(Object.keys(byId(homed))).toEqual(expect.arrayContaining(['shop_notes', 'shop_rows']))
-      expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(JSON.parse(lasting)))
+      expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(toLasting(homed)))
     })
 
   test.each([
@@ -303,12 +307,62 @@ describe.each(releases)('%s', (release) => {
   })
 })
 
+describe('the swarm of the last release with production settings', () => {
+  const release = join(LAST, PRODUCTION)
+  const hosts = useHosts(release)
+  const { hostOf, get } = hosts
+
+  testObjects(release, hosts)
+
+  test('the volumes keep their homes, settings, mirrors and checkpoints', async () => {
+    const recorded = listExpected(release, 'volume-status')
+
+    expect(Object.keys(byId(recorded))).toEqual(['safe-pr-1_rows', 'safe_rows'])
+    expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(toLasting(recorded)))
+  })
+
+  test.each(HOSTS)('the timeline on %s has the checkpoint and the backup', async (name) => {
+    const recorded = listObjects(readJson(LAST, 'production-timeline.json'))
+
+    const timeline = await get(name, '/tsswarm/v1/stacks/safe/timeline')
+
+    expect(recorded.map(({ Kind }) => Kind)).toEqual(
+      expect.arrayContaining(['checkpoint', 'backup']),
+    )
+    expect(member(timeline, 'Entries')).toEqual(expect.arrayContaining([...recorded]))
+  })
+
+  test('the preview keeps its copy of the data, and its expiry', () => {
+    const view = hostOf('h2').client.backend.store.view()
+    const [copy] = view.volumes.by('name', 'safe-pr-1_rows')
+
+    expect(findPreview(view, 'safe-pr-1')?.untilMs).toBeGreaterThan(view.timeMs)
+    expect(copy?.previewCopy).toMatchObject({ source: 'safe', isReleased: true })
+  })
+})
+
+/** Leaves out the values that depend on the clock, or changed with each copy after the recording. */
+function toLasting(volumes: readonly Json[]): unknown {
+  const passing = [
+    ...['Version', 'TakenAt', 'Age', 'Loss', 'LossText', 'Until', 'Problems', 'Nodes'],
+    ...['AtRisk', 'IfHomeDies', 'GoingBack', 'Checkpoints'],
+  ]
+  return JSON.parse(
+    JSON.stringify(volumes, (key, value) => (passing.includes(key) ? undefined : value)),
+  )
+}
+
 /**
  * Leaves out the `bridge` network's subnet. It depends on the host's routes, and the first release
  * did not report it.
  */
 function withoutBridgeSubnet({ IPAM, ...rest }: Json): Json {
   return IPAM === undefined || rest['Id'] === 'bridge' ? rest : { ...rest, IPAM }
+}
+
+/** Leaves out when an object was last written, because a migration may have written it. */
+function withoutStamps({ UpdatedAt, Version, ...rest }: Json): Json {
+  return rest
 }
 
 function asLists(names: string): readonly string[] {

@@ -1,12 +1,10 @@
 /**
  * Reads the state directories and API replies that were recorded from released versions. Each
- * version is in `testdata/COMMIT`, and `npm run released:record` adds a version. The tests also open
- * the versions in `../shared/released`, if that folder exists.
+ * version is in `testdata/COMMIT`, and `npm run released:record` adds a version.
  */
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { basename, join } from 'node:path'
-import { SHARED } from '../../outside-inputs.ts'
+import { join } from 'node:path'
 
 export const FOLDER: string = join(import.meta.dirname, 'testdata')
 /** The folder in which the state directories were recorded. */
@@ -33,17 +31,10 @@ export const LISTS = {
 
 export type Json = Readonly<Record<string, unknown>>
 
-/** Returns the directories of all versions. Of two equal copies, it returns only one. */
-export function listReleases(outside: string = join(SHARED, 'released')): readonly string[] {
-  const others = existsSync(outside) ? listIn(outside) : []
-  const hasCopy = (path: string): boolean =>
-    spawnSync('diff', ['-rq', path, join(outside, basename(path))]).status === 0
-  return [...listIn(FOLDER).filter((path) => !hasCopy(path)), ...others]
-}
-
-function listIn(folder: string): readonly string[] {
-  return readdirSync(folder)
-    .map((name) => join(folder, name))
+/** Returns the directories of all versions. */
+export function listReleases(): readonly string[] {
+  return readdirSync(FOLDER)
+    .map((name) => join(FOLDER, name))
     .filter((path) => existsSync(join(path, 'h1.tar.xz')))
 }
 
