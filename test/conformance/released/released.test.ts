@@ -48,7 +48,7 @@ const LAST = join(FOLDER, LAST_RELEASE)
 const COMMAND_BREAKS: readonly string[] = []
 /** The same for the places in its OpenAPI document. */
 const API_BREAKS: readonly string[] = [
-'/paths//tsswarm/v1/production/get/responses/200/content/application/json/schema/properties/Safeguards/type',
+  '/paths//tsswarm/v1/production/get/responses/200/content/application/json/schema/properties/Safeguards/type',
 ]
 
 const releases = listReleases()
@@ -133,7 +133,9 @@ function testObjects(release: string, { get, moved }: ReturnType<typeof useHosts
     expect(byId(member(await get(name, '/tsswarm/v1/routes'), 'Routes'))).toMatchObject(
       byId(listExpected(release, 'route-ls')),
     )
-    expect(await get(name, '/swarm')).toMatchObject(moved(withoutStamps(Object(readJson(release, 'expected/swarm.json')))))
+    expect(await get(name, '/swarm')).toMatchObject(
+      moved(withoutStamps(Object(readJson(release, 'expected/swarm.json')))),
+    )
   })
 }
 
