@@ -8,13 +8,12 @@ import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
 import { StackSwarm } from './stack-swarm.ts'
 
 type Options = {
-  readonly statedVersion?: number
   readonly roomBytes?: number
   readonly hostMemoryBytes?: number
 }
 
 export async function startProduction(options: Options = {}): Promise<StackSwarm> {
-  const { statedVersion = CLUSTER_VERSION, roomBytes, hostMemoryBytes = 0 } = options
+  const { roomBytes, hostMemoryBytes = 0 } = options
   const swarm = await StackSwarm.start()
   onTestFinished(() => swarm.close())
   for (const known of swarm.view().nodes.list()) {
@@ -31,15 +30,15 @@ export async function startProduction(options: Options = {}): Promise<StackSwarm
     ])
   }
   await swarm.cli.run('network', 'create', '--ingress', '--driver', 'overlay', 'ingress')
-  stateProduction(swarm, statedVersion)
+  stateProduction(swarm)
   return swarm
 }
 
-export function stateProduction(swarm: StackSwarm, statedVersion: number): void {
+export function stateProduction(swarm: StackSwarm): void {
   const [known] = swarm.view().clusters.list()
   const object = cluster({
     ...known,
-    production: { ...emptyProduction, isOn: true, statedVersion },
+    production: { ...emptyProduction, isOn: true },
   })
   swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
 }
