@@ -579,7 +579,6 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'DELETE /tsswarm/v1/destinations/{id}': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/resume': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/test': { id: 'chat', also: { 400: { id: 'alive' } } },
-  'GET /tsswarm/v1/safeguards': {},
   'GET /tsswarm/v1/production': {},
   'POST /tsswarm/v1/production': {
     query: 'plan=1',

@@ -64,6 +64,6 @@ export async function probeProduction(
   draft.apply(planProduction(view, request, newPlanContext(view, api.wallMs())).changes)
   const production = getProduction(draft.view)
   const destination = findNightlyBackup(production, 'swarm')?.destination
-  if (!production.isOn || destination === undefined) return
+  if (destination === undefined) return
   await probePlace(api, production.backupTo, getBackupAccess(draft.view, destination).credentials)
 }

@@ -116,7 +116,7 @@ test('differences of tables name the network, the outdated side and the entry', 
   )
 })
 
-test('a check that an older version does not support is not a problem', () => {
+test('a check that a runtime does not support is not a problem', () => {
   const judge = (code: 'unimplemented' | 'unavailable'): string =>
     newFailureFinding('tables', new SwarmError(code, 'no')).result
 

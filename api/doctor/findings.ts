@@ -158,8 +158,7 @@ export function checkPorts({ closedPorts, silentRuntime }: HostReport): readonly
 }
 
 export function newFailureFinding(check: Check, { code, message, facts }: SwarmError): Finding {
-  // The node's version is too old for this check, or its container runtime does not support it.
-  // Neither counts as a problem.
+  // The node's container runtime does not support this check, which is no problem.
   if (code === 'unimplemented') return { check, result: 'unknown', message, advice: '' }
   // The node has just passed the check of the node, so its daemon runs.
   if (check !== 'node' && facts['isLate'] === true)

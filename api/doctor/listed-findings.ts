@@ -5,6 +5,8 @@
  */
 import type { ApiCaller } from '../../manager/model/access/access.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
+import { getProduction } from '../../manager/model/production.ts'
+import { listLacks } from '../../manager/model/survival/lacks.ts'
 import { listRoutedServices, listRouters } from '../../manager/model/routes/routes.ts'
 import { type Facts, type Host, newFacts, type Reports } from '../../manager/problems/facts.ts'
 import { type Check, describeProblem, type Problem } from '../../manager/problems/problem.ts'
@@ -70,7 +72,28 @@ export function listProblemFindings(
   })
   // Without a leader, nobody records that a node or a task has failed.
   const passed = reports.raft.hasLeader ? listPassed(view, found) : []
-  return [...listed, { id: reports.nodeId, findings: passed }]
+  return [...listed, { id: reports.nodeId, findings: [...passed, ...listOffers(view)] }]
+}
+
+/** Returns the protection that the swarm could have. None of it is a problem before data needs it. */
+function listOffers(view: View): readonly Finding[] {
+  // A caller who may not read the swarm's settings sees none.
+  if (view.clusters.size === 0) return []
+  const offer = (check: Check, message: string, advice = ''): Finding => ({
+    check,
+    result: 'warning',
+    message,
+    advice,
+  })
+  const noPlace = offer(
+    'backups',
+    'the swarm has no address for backups, so new volumes get none',
+    'tsswarm swarm update --backup-to REPOSITORY',
+  )
+  return [
+    ...listLacks(view).map((lack) => offer('volumes', lack)),
+    ...(getProduction(view).backupTo === '' ? [noPlace] : []),
+  ]
 }
 
 function toFinding(problem: Problem): Finding {

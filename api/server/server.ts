@@ -38,6 +38,7 @@ import { SignIns } from '../people/sign-ins.ts'
 import { parseQuery } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Answer, Api, Route } from '../route.ts'
+import { FORMER_ROUTES } from '../routes/former-routes.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { withNames } from '../swarm/named-ids.ts'
 import { SpecHistory } from '../swarm/spec-history.ts'
@@ -311,10 +312,7 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
             }),
         })
   }
-  addRoutes(
-    app,
-    ROUTES.filter((route) => !route.isStreamed),
-  )
+  addRoutes(app, [...ROUTES.filter((route) => !route.isStreamed), ...FORMER_ROUTES])
   app.register(async (streamed) => {
     streamed.removeAllContentTypeParsers()
     streamed.addContentTypeParser('*', async (_request: FastifyRequest, body: unknown) => body)

@@ -1,14 +1,12 @@
 /** Tests that the file of production serves a preview, which stays away from production's data. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { findPreview } from '../../manager/model/stack-settings/previews.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
-import { deployAs, startProduction, stateProduction } from '../../test/production-swarm.ts'
-import type { StackSwarm } from '../../test/stack-swarm.ts'
+import { deployAs, startProduction } from '../../test/production-swarm.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
 
-const RELEASED = 5
 const PREVIEW = '--expires 3d pr-1'
 const SHOP = `
 services:
@@ -49,10 +47,11 @@ function listMounts(swarm: StackSwarm, name: string): readonly string[] {
   )
 }
 
-test.each([CLUSTER_VERSION, RELEASED])(
-  'a preview takes nothing from production, with settings of version %i',
-  async (statedVersion) => {
-    const swarm = await startProduction({ statedVersion })
+test.each([true, false])(
+  'a preview takes nothing from production (mirrors: %s)',
+  async (hasMirrors) => {
+    const swarm = await startProduction()
+    if (!hasMirrors) await swarm.cli.run('swarm', 'update', '--production=false', '--yes')
     expect(await deployAs(swarm, SHOP, 'shop', { env: { KEY: 'a' } })).toMatchObject({ code: 0 })
     const production = ['shop_web', 'shop_db'].map((name) => specOf(swarm, name))
     const deploy = () =>
@@ -92,25 +91,17 @@ test.each([CLUSTER_VERSION, RELEASED])(
   },
 )
 
-test.each([
-  [CLUSTER_VERSION, 0],
-  [RELEASED, 1],
-])(
-  'with settings of version %i, a preview keeps %i ports and hosts that are free',
-  async (statedVersion, count) => {
-    const swarm = await startProduction({ statedVersion })
-    const file =
-      'services: { web: { image: x, ports: ["8080:81"], x-tsswarm: { routes: ["a.example.com:81"] } } }'
+test('a preview leaves out ports and hosts, even if they are free', async () => {
+  const swarm = await StackSwarm.start()
+  onTestFinished(() => swarm.close())
+  const file =
+    'services: { web: { image: x, ports: ["8080:81"], x-tsswarm: { routes: ["a.example.com:81"] } } }'
 
-    await deployAs(swarm, file, PREVIEW)
+  await deployAs(swarm, file, PREVIEW)
 
-    const web = specOf(swarm, 'pr-1_web')
-    expect([web.endpoint?.ports.length, listRoutes(swarm.view(), web).length]).toEqual([
-      count,
-      count,
-    ])
-  },
-)
+  const web = specOf(swarm, 'pr-1_web')
+  expect([web.endpoint?.ports, listRoutes(swarm.view(), web)]).toEqual([[], []])
+})
 
 test('a route takes the port that the file has published, and a host with the name stays', async () => {
   const swarm = await startProduction()
@@ -162,21 +153,30 @@ test('two volumes of the file stay two volumes', async () => {
   ])
 })
 
-test("a running preview keeps a named volume, unless the safeguards find it to be another stack's", async () => {
-  const swarm = await startProduction({ statedVersion: RELEASED })
-  await deployAs(swarm, NAMED, 'pr-1')
-  const deploy = async (): Promise<readonly string[]> => {
-    await deployAs(swarm, NAMED, `--make-preview ${PREVIEW}`)
-    return listMounts(swarm, 'pr-1_db')
-  }
-  expect(await deploy()).toEqual(['shop-data'])
-  await deployAs(swarm, NAMED, 'shop')
-  expect(await deploy()).toEqual(['shop-data'])
+test.each([
+  ['shop-data', NAMED, 'pr-1_shop-data'],
+  ['/srv/a', NAMED.replace('data:/d', '/srv/a:/d'), 'pr-1_host-srv-a'],
+  [
+    'shop-data with options',
+    NAMED.replace('name:', 'driver_opts: { type: none, o: bind, device: /mnt/a }, name:'),
+    'pr-1_shop-data-local',
+  ],
+])(
+  'a running preview keeps its data in %s, and is refused once another stack has it too',
+  async (mount, file, own) => {
+    const swarm = await startProduction()
+    await deployAs(swarm, file, 'pr-1')
+    const deploy = () => deployAs(swarm, file, `--make-preview ${PREVIEW}`)
+    expect([(await deploy()).code, listMounts(swarm, 'pr-1_db')]).toEqual([0, [mount]])
+    await deployAs(swarm, file, 'shop')
 
-  stateProduction(swarm, CLUSTER_VERSION)
+    expect((await deploy()).err).toContain('which is also in use outside of it')
 
-  expect(await deploy()).toEqual(['pr-1_shop-data'])
-})
+    expect(listMounts(swarm, 'pr-1_db')).toEqual([mount])
+    await swarm.cli.run('stack', 'rm', 'pr-1')
+    expect([(await deploy()).code, listMounts(swarm, 'pr-1_db')]).toEqual([0, [own]])
+  },
+)
 
 test("an update of a preview's service may read production's data, but not write to it", async () => {
   const swarm = await startProduction()

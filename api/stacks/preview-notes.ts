@@ -105,7 +105,7 @@ export function describeKeeping(view: View, stack: string): readonly string[] {
   const isClosed = findPreview(view, stack)?.data?.allowsOutbound === false
   return [
     ...(names.length > 0 && isProduction(view)
-      ? [`production settings now apply to ${formatVolumes(names)}, which stops the tasks once`]
+      ? [`mirrors and checkpoints now apply to ${formatVolumes(names)}, which stops the tasks once`]
       : []),
     ...(isClosed
       ? [

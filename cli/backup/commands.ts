@@ -1,6 +1,7 @@
 /** Declares the commands of `tsswarm backup`, which saves the whole swarm. */
-import { initCommand } from '../command/swarm.ts'
-import { type CommandSpec, deriveCommand } from '../command.ts'
+import { ADDRESS_FLAGS, addressBody } from '../command/swarm.ts'
+import type { CommandSpec } from '../command.ts'
+import { YES_FLAG } from '../confirm.ts'
 import { scheduleCommands } from './schedule-commands.ts'
 
 const createCommand: CommandSpec = {
@@ -24,6 +25,24 @@ const verifyCommand: CommandSpec = {
   run: async (given) => (await import('./verify.ts')).verifyBackup(given),
 }
 
+const restoreCommand: CommandSpec = {
+  name: 'restore',
+  summary: 'Restore the swarm in a backup file, with this node as the only manager',
+  args: '<file>',
+  flags: [
+    ...ADDRESS_FLAGS,
+    {
+      flags: '--survivor <NODE>',
+      help: "A node that still exists and keeps its volumes, or '*' for all",
+      isList: true,
+    },
+    YES_FLAG,
+  ],
+  examples: ['tsswarm backup restore swarm.backup --survivor h3'],
+  run: async (given) =>
+    (await import('./restore.ts')).restoreSwarm(given, given.args[0] ?? '', addressBody(given.flags)),
+}
+
 const recoveryFileCommand: CommandSpec = {
   name: 'recovery-file',
   summary: "Write the file with which 'machine restore' brings the swarm back",
@@ -36,14 +55,7 @@ const recoveryFileCommand: CommandSpec = {
 export const backupCommands: readonly CommandSpec[] = [
   createCommand,
   verifyCommand,
-  deriveCommand(initCommand, {
-    name: 'restore',
-    summary: 'Restore the swarm in a backup file, with this node as the only manager',
-    args: '<file>',
-    flags: ['advertise-addr', 'listen-addr', 'data-path-addr', 'availability', 'survivor', 'yes'],
-    implied: 'restore',
-    examples: ['tsswarm backup restore swarm.backup --survivor h3'],
-  }),
+  restoreCommand,
   ...scheduleCommands,
   recoveryFileCommand,
 ]

@@ -17,11 +17,15 @@ const BYTES_MAX = 65_536
 export type KeySource = (prompt: Prompt, say: (text: string) => void) => Promise<string>
 
 /**
- * Throws at once if the keys cannot be had. Only `--backup-to` makes it look at the environment, or
+ * Throws at once if the keys cannot be had. Only a new `place` makes it look at the environment, or
  * the keys of a user's other work would replace those of the swarm.
  */
-export function findKeySource(flags: Flags, { env, isStdinTty }: World): KeySource {
-  const [place, path] = ['backup-to', 'credentials-file'].map(flags.text)
+export function findKeySource(
+  flags: Flags,
+  { env, isStdinTty }: World,
+  place: string | undefined = flags.text('backup-to'),
+): KeySource {
+  const path = flags.text('credentials-file')
   const kind = place === undefined ? undefined : findRepositoryKind(place)
   if (path !== undefined) {
     if (kind === 'folder') throw usageError('a folder has no keys: leave --credentials-file out')

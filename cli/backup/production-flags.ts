@@ -1,11 +1,10 @@
-/** Declares the flags with which `machine add` and `swarm update` turn the production settings on. */
-import { type FlagSpec, type Flags, nameOfFlag } from '../command.ts'
-import { usageError } from '../usage-error.ts'
+/** Declares the flags with which `init`, `machine add` and `swarm update` set up mirrors and backups. */
+import { type FlagSpec, nameOfFlag } from '../command.ts'
 
 export const PRODUCTION_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--production',
-    help: 'Give volumes mirrors and hourly backups, and start new tasks before old ones stop',
+    help: 'Give volumes mirrors and checkpoints, as a new swarm does (=false turns this off)',
   },
   {
     flags: '--backup-to <REPOSITORY>',
@@ -29,13 +28,5 @@ export const PRODUCTION_NAMES: readonly string[] = PRODUCTION_FLAGS.map(({ flags
   nameOfFlag(flags),
 )
 
-/** Throws if a flag that describes the production settings comes without `--production`. */
-export function checkProductionFlags(flags: Flags): void {
-  const stray = PRODUCTION_NAMES.slice(1).find(flags.isGiven)
-  if (stray === undefined || flags.has('production')) return
-  throw usageError(
-    flags.isGiven('production')
-      ? `--${stray} cannot be used with --production=false`
-      : `--${stray} is one of the production settings: add --production`,
-  )
-}
+/** The flags that describe the backups. */
+export const BACKUP_NAMES: readonly string[] = PRODUCTION_NAMES.slice(1)

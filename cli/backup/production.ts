@@ -1,8 +1,9 @@
 /**
- * The steps with which `machine add` and `swarm update` turn the production settings on: they read
+ * The steps with which `init`, `machine add` and `swarm update` set up mirrors and backups: they read
  * the flags, test the destination, store the settings, save the recovery file and wait for a backup.
  */
-import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import { messageOf } from '../../lib/errors.ts'
+import type { Input } from '../../rules/api/operations.ts'
 import type { ProductionJson, ProductionPlanJson } from '../../rules/api/production.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
 import type { Client } from '../client.ts'
@@ -13,28 +14,37 @@ import { checkRecoveryPlace, type RecoveryPlace, saveRecoveryFile } from './reco
 import { waitForRun } from './schedule.ts'
 
 const POLL_MS = 1_000
+export const PLACES = 's3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH'
+export const SET_PLACE = "run 'tsswarm swarm update --backup-to s3:HOST/BUCKET'"
 
 type Asker = Pick<Client, 'ask'>
 
 export type Wish = {
+  /** Whether volumes get mirrors and checkpoints. Undefined keeps the swarm's setting. */
+  readonly isOn: boolean | undefined
   readonly backupTo: string | undefined
   readonly timezone: string | undefined
   readonly file: RecoveryPlace
 }
+
+/** `keys` are those of the destination in base64, or an empty text. */
+export type Backups = { readonly wish: Wish; readonly keys: string }
 
 /** A manager of the swarm, and where the steps are reported. */
 export type Session = { readonly client: Asker; readonly world: World; readonly progress: Progress }
 
 export function readWish(flags: Flags, { env }: World, context: string): Wish {
   const [backupTo, timezone, path] = ['backup-to', 'timezone', 'recovery-file'].map(flags.text)
-  // The message leaves the value out, because a URL may contain a password.
-  if (backupTo !== undefined && findRepositoryKind(backupTo) === undefined)
-    throw usageError(
-      '--backup-to must be s3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH, such as s3:s3.eu-central-1.amazonaws.com/shop',
-    )
+  if (backupTo !== undefined) checkPlace(backupTo, '--backup-to')
   if (timezone !== undefined && !isTimezone(timezone))
     throw usageError(`--timezone "${timezone}" is unknown: use a name such as Europe/Berlin or UTC`)
-  return { backupTo, timezone, file: { path, env, context } }
+  return { isOn: flags.choice('production'), backupTo, timezone, file: { path, env, context } }
+}
+
+export function checkPlace(place: string, subject: string): void {
+  // The message leaves the value out, because a URL may contain a password.
+  if (findRepositoryKind(place) === undefined)
+    throw usageError(`${subject} must be ${PLACES}, such as s3:s3.eu-central-1.amazonaws.com/shop`)
 }
 
 function isTimezone(timeZone: string): boolean {
@@ -48,12 +58,17 @@ function isTimezone(timeZone: string): boolean {
 
 /** Returns the request without its keys. Only new settings get this computer's time zone. */
 export function toSettings(
-  { backupTo, timezone }: Wish,
+  { isOn, backupTo, timezone }: Wish,
   present: ProductionJson,
-): { readonly BackupTo: string | undefined; readonly Timezone: string | undefined } {
+): Omit<Input<'POST /production'>['body'], 'Credentials'> {
   const isNew = !present.Timezone && !present.BackupTo
   const own = isNew ? new Intl.DateTimeFormat().resolvedOptions().timeZone : undefined
-  return { BackupTo: backupTo, Timezone: timezone ?? (own && isTimezone(own) ? own : undefined) }
+  return {
+    // The daemons of the previous version know only the default.
+    Enabled: (isOn ?? present.Enabled) ? undefined : false,
+    BackupTo: backupTo,
+    Timezone: timezone ?? (own && isTimezone(own) ? own : undefined),
+  }
 }
 
 /** Throws unless the recovery file can be written, if the swarm will have backups. */
@@ -69,18 +84,30 @@ export function listPlanLines({ Changes, Warnings }: ProductionPlanJson): readon
 
 /** Has one daemon write, read and delete at the destination. */
 export async function probe(client: Asker, BackupTo: string, Credentials: string): Promise<void> {
-  await client
-    .ask('POST /stored-backups/probe', { body: { BackupTo, Credentials } })
-    .catch(explainAge)
+  await client.ask('POST /stored-backups/probe', { body: { BackupTo, Credentials } })
 }
 
-/** Rethrows an error. A daemon that does not know an operation says only that it is not found. */
-export function explainAge(error: unknown): never {
-  if (!isCode(error, 'not-found')) throw error
-  throw new SwarmError(
-    'unimplemented',
-    `${messageOf(error)}: this tsswarm is too old for production settings, so run 'tsswarm upgrade' first`,
+/** Stores the settings without a question, so the swarm must have no services that they change. */
+export async function applyWish(session: Session, { wish, keys }: Backups): Promise<void> {
+  const { client, progress } = session
+  const { isOn, backupTo, timezone, file } = wish
+  if (!isOn && keys === '' && (backupTo ?? timezone ?? file.path) === undefined) {
+    if (isOn === false) await client.ask('DELETE /production', {})
+    return reportGaps(session)
+  }
+  const settings = toSettings(wish, await client.ask('GET /production', {}))
+  const plan = await progress.during('swarm', 'setting up mirrors and backups', () =>
+    client.ask('POST /production', { body: { ...settings, Credentials: keys } }),
   )
+  for (const line of listPlanLines(plan)) progress.say('swarm', line)
+  await secure(session, file)
+}
+
+/** Says what the hosts lack, and how the swarm gets backups. A plan has the same warnings. */
+async function reportGaps({ client, progress }: Session): Promise<void> {
+  const { BackupTo, Warnings = [] } = await client.ask('GET /production', {})
+  for (const warning of Warnings) progress.say('swarm', `WARNING: ${warning}`)
+  if (BackupTo === undefined) progress.say('swarm', `nothing is backed up yet: ${SET_PLACE}`)
 }
 
 /**
@@ -97,7 +124,7 @@ export async function secure(session: Session, file: RecoveryPlace): Promise<str
     else progress.say('swarm', "WARNING: its backups are paused until 'tsswarm backup resume'")
   } catch (error) {
     throw new Error(
-      `${messageOf(error)}\nThe production settings are on, and the recovery file is ${path}, but it needs a backup. After the fix, run 'tsswarm backup run'.`,
+      `${messageOf(error)}\nThe settings are stored, and the recovery file is ${path}, but it needs a backup. After the fix, run 'tsswarm backup run'.`,
     )
   }
   for (const note of notes) progress.say('swarm', note)

@@ -1,5 +1,5 @@
 /**
- * Tests `backup create`, `backup verify` and `init --restore` with the real API and the real file.
+ * Tests `backup create`, `backup verify` and `backup restore` with the real API and the real file.
  * Only the nodes' images and the start of the manager are fakes.
  */
 import { randomBytes } from 'node:crypto'
@@ -38,7 +38,6 @@ import { findBackupReader } from '../../manager/model/images/unpublished.ts'
 import { createBackup } from '../../node/backup/create.ts'
 import type { OpenPart } from '../../node/backup/image-blobs.ts'
 import { checkBackup, prepareRestore } from '../../node/backup/restore.ts'
-import { toSwarmFile } from '../../node/backup/runner-shell.ts'
 import { digestOf as digestOfRoot } from '../../node/io/certificate.ts'
 import { newSigner } from '../../node/io/signer.ts'
 import type { KeyAndCertificate } from '../../node/io/signing.ts'
@@ -282,11 +281,8 @@ describe('backup restore, and its former spelling', () => {
     ['backup restore FILE', { answer: '\n' }, 'cancelled, and nothing was changed'],
     ['backup restore FILE', {}, 'add --yes'],
     ['backup restore FILE --json', {}, 'add --yes'],
-    ['init --restore FILE --yes --survivor w9', {}, 'name one of m1, w1, w2'],
-    ['init --restore FILE --yes --autolock', {}, '--autolock cannot be used with --restore'],
-    ['init --restore FILE --yes --force-new-cluster', {}, 'cannot be used with --restore'],
-    ['init --restore /nowhere --yes', {}, '/nowhere cannot be read'],
-    ['init --survivor w1', {}, 'only be used with --restore'],
+    ['backup restore FILE --yes --survivor w9', {}, 'name one of m1, w1, w2'],
+    ['backup restore /nowhere --yes', {}, '/nowhere cannot be read'],
   ])('"%s" with %j changes nothing', async (args, options, message) => {
     await run('backup create FILE')
 
@@ -313,7 +309,7 @@ describe('backup restore, and its former spelling', () => {
     view = storeWith({ ...world, clusters: [{ ...swarm, spec, rootCa }] }).view()
     await run('backup create FILE')
 
-    const { out } = await run('init --restore FILE --yes')
+    const { out } = await run('backup restore FILE --yes')
 
     expect(out).toContain(`needs the external authority ${url}`)
     expect(restored?.certificates.claims.role).toBe('manager')
@@ -323,7 +319,7 @@ describe('backup restore, and its former spelling', () => {
     await run('backup create FILE')
     truncateSync(file, 80 * 2 ** 20)
 
-    const { err } = await run('init --restore FILE', { env: { TSSWARM_BACKUP_PASSWORD: 'wrong' } })
+    const { err } = await run('backup restore FILE', { env: { TSSWARM_BACKUP_PASSWORD: 'wrong' } })
 
     expect(err).toContain('the password of the backup is wrong')
   })
@@ -332,7 +328,7 @@ describe('backup restore, and its former spelling', () => {
     view = storeWith({ ...world, clusters: [{ ...swarm, clusterVersion: 99 }] }).view()
     await run('backup create FILE')
 
-    expect((await run('init --restore FILE --yes')).err).toContain('which is newer than')
+    expect((await run('backup restore FILE --yes')).err).toContain('which is newer than')
   })
 
   test.each([false, true])(
@@ -340,9 +336,8 @@ describe('backup restore, and its former spelling', () => {
     async (isPlain) => {
       const password = Buffer.from(PASSWORD)
       const made = await create(password)
-      // This is the form that the managers of older versions read from a repository.
-      const old = toSwarmFile({ ...made, catalog: { ...made.catalog, clusterVersion: 5 } })
-      const good = await buffer(isPlain ? old.readStart(old.blobs) : made.file)
+      const { blobs } = made.catalog
+      const good = isPlain ? Buffer.concat([await buffer(made.readStart(blobs)), await buffer(made.readBlobs(blobs))]) : await buffer(made.file)
       const changed = Buffer.concat([
         good.subarray(0, -1),
         Buffer.from([good.readUInt8(good.length - 1) ^ 1]),

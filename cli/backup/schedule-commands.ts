@@ -9,7 +9,7 @@ import {
   START_AGAIN_FLAG,
   WAIT_FLAGS,
 } from '../command/volume-data.ts'
-import { type CommandSpec, deriveCommand, type FlagSpec } from '../command.ts'
+import { type CommandSpec, type FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
 import { newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
@@ -34,7 +34,6 @@ const updateCommand: CommandSpec = {
     ...SCHEDULE_FLAGS,
     newTimeoutFlag('timeout'),
     ...KEEP_FLAGS,
-    { flags: '--resume', help: 'Same as backup resume', isHidden: true },
     { flags: '--off', help: 'Remove all settings; existing backups stay' },
   ],
   examples: [
@@ -79,22 +78,23 @@ const fetchCommand: CommandSpec = {
 }
 
 export const scheduleCommands: readonly CommandSpec[] = [
-  deriveCommand(updateCommand, {
+  {
     name: 'status',
     summary: 'Show the settings of scheduled backups, the last backup and the next',
     args: '',
     flags: [],
     examples: ['tsswarm backup status'],
-  }),
+    run: async (given) => (await import('./schedule.ts')).showSchedule(given),
+  },
   updateCommand,
-  deriveCommand(updateCommand, {
+  {
     name: 'resume',
     summary: 'Go on with the backups of a restored swarm',
     args: '',
     flags: [],
-    implied: 'resume',
     examples: ['tsswarm backup resume'],
-  }),
+    run: async (given) => (await import('./schedule.ts')).resumeBackups(given),
+  },
   runCommand,
   listCommand,
   fetchCommand,

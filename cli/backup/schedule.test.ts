@@ -43,7 +43,7 @@ afterEach(async () => {
 })
 
 function schedule(...flags: readonly string[]): Promise<CliResult> {
-  return cli.run('backup', 'schedule', ...flags)
+  return cli.run('backup', 'update', ...flags)
 }
 
 function stored(): BackupSchedule {
@@ -63,7 +63,7 @@ function advance(part: Partial<BackupRunResult>): void {
 }
 
 function backUpNow(result: Partial<BackupRunResult>): Promise<CliResult> {
-  return runCli(cli.host, ['backup', 'now'], { onSleep: () => advance(result) })
+  return runCli(cli.host, ['backup', 'run'], { onSleep: () => advance(result) })
 }
 
 function findings(wallMs = WALL_MS): readonly string[] {
@@ -71,7 +71,7 @@ function findings(wallMs = WALL_MS): readonly string[] {
   return found.map((each) => `${each.severity}: ${describeProblem(each)}`)
 }
 
-describe('backup schedule', () => {
+describe('backup update', () => {
   test('is daily at first, changes only what is named, and can be turned off', async () => {
     await schedule(...TO, '--keep-daily', '7')
 
@@ -102,7 +102,6 @@ describe('backup schedule', () => {
 
   test.each([
     [['--interval', '1h'], '--interval needs a repository for backups: add --to'],
-    [['--resume'], 'no backups to resume'],
     [['--to', '/backups'], 'add --password-secret'],
     [['--to', 'ftp:x', '--password-secret', 'key'], 'must be /PATH'],
     [['--to', 's3:host/bucket', '--password-secret', 'key'], 'needs a secret with its credentials'],
@@ -116,11 +115,8 @@ describe('backup schedule', () => {
     expect(stored().settings).toBeUndefined()
   })
 
-  test('needs all managers to be upgraded', async () => {
-    const object = { ...getCluster(world.backend.store.view()), clusterVersion: 3 }
-    world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-
-    expect((await schedule(...TO)).err).toContain('a schedule for backups')
+  test('cannot be resumed if there is none', async () => {
+    expect((await cli.run('backup', 'resume')).err).toContain('no backups to resume')
   })
 
   test('holds on to its secret', async () => {
@@ -133,11 +129,11 @@ describe('backup schedule', () => {
 
   test('cancels a backup under way if the retention changes, but not for a new time', async () => {
     await schedule(...TO)
-    await cli.run('backup', 'now', '--detach')
+    await cli.run('backup', 'run', '--detach')
     advance({})
 
     expect((await schedule('--at', '01:00')).out).toContain('under way on alpha')
-    expect((await cli.run('backup', 'now')).err).toContain('a backup of the swarm is under way')
+    expect((await cli.run('backup', 'run')).err).toContain('a backup of the swarm is under way')
     expect((await schedule('--keep-last', '9')).out).toContain('on alpha: it was cancelled')
   })
 
@@ -148,12 +144,12 @@ describe('backup schedule', () => {
     const object = { ...getCluster(world.backend.store.view()), backupSchedule }
     world.backend.commit([{ kind: 'update', table: 'clusters', object }])
 
-    expect((await cli.run('backup', 'now')).err).toContain('the backups are paused')
+    expect((await cli.run('backup', 'run')).err).toContain('the backups are paused')
     expect((await schedule('--interval', '1h')).out).toContain('this swarm was restored')
     expect(stored().scheduledWallMs).toBe(0)
     expect(findings()).toEqual([expect.stringMatching(/^warning: .* paused/)])
 
-    expect((await schedule('--resume')).out).toContain('Next backup:     2023-11-14 22:13 UTC')
+    expect((await cli.run('backup', 'resume')).out).toContain('Next backup:     2023-11-14 22:13 UTC')
     expect(['', series]).not.toContain(stored().series)
   })
 
@@ -162,8 +158,8 @@ describe('backup schedule', () => {
     const object = { ...getCluster(world.backend.store.view()), backupSchedule }
     world.backend.commit([{ kind: 'update', table: 'clusters', object }])
 
-    expect((await schedule()).out).toContain('The backups of volumes are paused')
-    expect((await schedule('--resume')).out).not.toContain('paused')
+    expect((await cli.run('backup', 'status')).out).toContain('The backups of volumes are paused')
+    expect((await cli.run('backup', 'resume')).out).not.toContain('paused')
   })
 })
 

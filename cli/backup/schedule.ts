@@ -25,8 +25,9 @@ const DAILY = { Every: DAY_MS * MILLISECOND_NS }
 const PAUSED = "this swarm was restored: if it replaces the original, run 'tsswarm backup resume'"
 const POLL_INTERVAL_MS = 250
 
-export async function schedule({ flags, world, client }: Invocation): Promise<void> {
-  const first = SETTING_FLAGS.find(flags.isGiven) ?? (flags.has('resume') ? 'resume' : undefined)
+export async function schedule(given: Invocation): Promise<void> {
+  const { flags, client } = given
+  const first = SETTING_FLAGS.find(flags.isGiven)
   if (flags.has('off') && first !== undefined)
     throw usageError(`--off cannot be combined with --${first}`)
   if (flags.has('off') || first !== undefined)
@@ -34,14 +35,25 @@ export async function schedule({ flags, world, client }: Invocation): Promise<vo
       const stored = await client.ask('GET /backup-schedule', {})
       const version = stored.Version.Index
       if (first === undefined) return client.ask('DELETE /backup-schedule', { version })
-      // The backups of volumes can be paused in a swarm that has none of its own.
-      const isBare = first === 'resume' && stored.Paused
-      const Settings = isBare ? undefined : editSettings(stored.Settings, flags, first)
-      return client.ask('POST /backup-schedule', {
-        version,
-        body: { Settings, Resume: flags.has('resume') },
-      })
+      const Settings = editSettings(stored.Settings, flags, first)
+      return client.ask('POST /backup-schedule', { version, body: { Settings } })
     })
+  await showSchedule(given)
+}
+
+export async function resumeBackups(given: Invocation): Promise<void> {
+  const { client } = given
+  await retryOnConflict(async () => {
+    const { Version, Paused, Settings } = await client.ask('GET /backup-schedule', {})
+    // The backups of volumes can be paused in a swarm that has none of its own.
+    if (Paused)
+      await client.ask('POST /backup-schedule', { version: Version.Index, body: { Resume: true } })
+    else if (Settings === undefined) throw usageError('there are no backups to resume')
+  })
+  await showSchedule(given)
+}
+
+export async function showSchedule({ flags, world, client }: Invocation): Promise<void> {
   const shown = await client.ask('GET /backup-schedule', {})
   world.print(flags.has('json') ? JSON.stringify(shown) : formatSchedule(shown, world.nowMs()))
 }
@@ -53,11 +65,7 @@ function editSettings(
 ): ScheduleSettingsJson {
   const Destination = readDestination(flags, 'to', stored?.Destination)
   if (Destination === undefined)
-    throw usageError(
-      first === 'resume'
-        ? 'there are no backups to resume'
-        : `--${first} needs a repository for backups: add --to`,
-    )
+    throw usageError(`--${first} needs a repository for backups: add --to`)
   const base = stored ?? DAILY
   return {
     ...withSchedule(base, flags, { every: 'interval', at: 'at' }),

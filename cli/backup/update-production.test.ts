@@ -1,9 +1,13 @@
-/** Tests `swarm update --production` and the recovery file with the real API and handlers. */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+/** Tests the flags of `swarm update` and `init` for mirrors and backups, with the real API. */
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
+import { getCluster } from '../../manager/model/cluster.ts'
+import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
+import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
+import { node } from '../../test/build.ts'
 import { getProduction } from '../../manager/model/production.ts'
 import { type CliOptions, type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
 import { advanceBackup } from '../../test/stored-backups.ts'
@@ -78,7 +82,7 @@ test.each<[string, number, string, CliOptions?]>([
   ['swarm update --production --backup-to s3://bucket -y', 125, 'must be s3:HOST/BUCKET'],
   ['swarm update --production --backup-to sftp:me@nas:/b -y', 125, 'needs --credentials-file'],
   ['swarm update --production --recovery-file ~/file -y', 125, 'add --backup-to'],
-  ['swarm update --backup-to /backups', 125, 'add --production'],
+  ['swarm update --backup-to /backups --autolock', 125, 'run two commands'],
   ['swarm update --autolock --plan', 125, 'only be used with --production'],
   ['backup recovery-file', 1, 'has no repository'],
 ])('%s changes nothing, and exits with %i: %s', async (line, code, message, options = {}) => {
@@ -139,6 +143,80 @@ test('--production=false turns the settings off, after a question', async () => 
 
   expect((await run('swarm update --production=false')).code).toBe(125)
   expect(stored().isOn).toBe(true)
-  expect((await run('swarm update --production=false -y')).out).toContain('settings are off')
-  expect(stored().isOn).toBe(false)
+  expect((await run('swarm update --production=false -y')).out).toContain('Swarm updated')
+  expect(stored()).toMatchObject({ isOn: false, backupTo: 's3:s3.test/shop' })
+})
+
+test.each([true, false])('--backup-to alone leaves the mirrors as they are (%s)', async (isOn) => {
+  await run(`swarm update --production=${isOn} -y`)
+
+  expect((await run('swarm update --backup-to s3:s3.test/shop -y')).code).toBe(0)
+
+  expect(stored()).toMatchObject({ isOn, backupTo: 's3:s3.test/shop' })
+  expect(readRecoveryFile(file).credentials).toBe(KEY_LINES)
+})
+
+test('an address without mirrors waits for the end of an upgrade', async () => {
+  const object = { ...getCluster(world.backend.store.view()), clusterVersion: OLDEST_VERSION }
+  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
+
+  expect((await run('swarm update --backup-to /backups -y')).err).toContain("finish 'tsswarm upgrade'")
+})
+
+describe('init', () => {
+  beforeEach(async () => {
+    const { backend } = world
+    await world.succeed('POST /tsswarm/v1/production', {})
+    const inside = backend.node
+    backend.node = { ...inside, state: 'inactive', isManager: false }
+    backend.init = async () => {
+      backend.node = inside
+      return inside.nodeId
+    }
+  })
+
+  test.each<[string, CliOptions, boolean, string]>([
+    ['', { stdin: '/backups\n' }, true, ''],
+    ['', { answer: '\n' }, true, ''],
+    ['', { answer: 'sftp:me@nas:/b\n/backups\n' }, true, '/backups'],
+    ['', { answer: 's3:s3.test/shop\nid\nkey\n', env: {} }, true, 's3:s3.test/shop'],
+    [' --production', {}, true, ''],
+    [' --production=false', {}, false, ''],
+    [' --production=false --backup-to /backups', {}, false, '/backups'],
+  ])('init%s with %j has mirrors: %s, and backups in "%s"', async (flags, options, isOn, backupTo) => {
+    const { code, err } = await run(`init${flags}`, options)
+
+    expect(code, err).toBe(0)
+    expect(stored()).toMatchObject({ isOn, backupTo })
+    expect(err.includes("'tsswarm swarm update --backup-to")).toBe(backupTo === '')
+    expect(existsSync(file)).toBe(backupTo !== '')
+  })
+
+  test('says what the host lacks, and so does doctor', async () => {
+    const [known] = world.backend.store.view().nodes.list()
+    const description = { ...known?.description, volumeSupport: emptyVolumeSupport }
+    world.backend.commit([{ kind: 'update', table: 'nodes', object: node({ ...known, description }) }])
+    const lacks = /no mirrors and checkpoints, because .* install qemu.*no backups, because .* lacks restic/s
+
+    expect(await run('init')).toMatchObject({ code: 0, err: expect.stringMatching(lacks) })
+    expect((await run('doctor --json')).out).toMatch(lacks)
+  })
+
+  test.each([
+    ['--backup-to s3://bucket', 'must be s3:HOST/BUCKET'],
+    ['--backup-to s3:s3.test/shop', 'no terminal to ask for the keys'],
+    ['--backup-to /backups --recovery-file ~/none/file', 'its folder is missing'],
+    ['--force-new-cluster --production=false', 'the swarm keeps its settings'],
+  ])('%s creates no swarm', async (flags, message) => {
+    expect((await run(`init ${flags}`, { env: {} })).err).toContain(message)
+    expect(world.backend.node.state).toBe('inactive')
+  })
+
+  test('with wrong keys says that the swarm runs without backups', async () => {
+    const env = { ...KEYS, AWS_ACCESS_KEY_ID: 'wrong' }
+
+    const { code, err } = await run('init --backup-to s3:s3.test/shop', { env })
+
+    expect([code, err]).toEqual([1, expect.stringMatching(/refused the S3 keys.*The swarm is running/s)])
+  })
 })

@@ -1,4 +1,4 @@
-/** `swarm update --production` prints its plan, asks, and then takes the steps in `production.ts`. */
+/** `swarm update` prints its plan for mirrors and backups, asks, and takes the steps in `production.ts`. */
 import { messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
 import type { ProductionPlanJson } from '../../rules/api/production.ts'
@@ -11,13 +11,13 @@ import { usageError } from '../usage-error.ts'
 import { findKeySource } from './keys.ts'
 import {
   checkFile,
-  explainAge,
   listPlanLines,
   probe,
   readWish,
   secure,
   toSettings,
 } from './production.ts'
+import { BACKUP_NAMES } from './production-flags.ts'
 import { getContextName, getSwarmId } from './recovery-file.ts'
 
 /** A plan only needs to know that there will be keys. */
@@ -27,10 +27,10 @@ const PROBES_AT_ONCE = 8
 export async function updateProduction(given: Invocation): Promise<void> {
   const { flags, world, client } = given
   const prompt = new Prompt(withPromptOnStderr(world))
-  if (!flags.has('production')) return turnOff(given, prompt)
+  if (!flags.has('production') && !BACKUP_NAMES.some(flags.isGiven)) return turnOff(given, prompt)
   const wish = readWish(flags, world, getContextName(given))
   const readKeys = flags.has('plan') ? undefined : findKeySource(flags, world)
-  const present = await client.ask('GET /production', {}).catch(explainAge)
+  const present = await client.ask('GET /production', {})
   const settings = toSettings(wish, present)
   const place = wish.backupTo ?? present.BackupTo
   const isFolder = findRepositoryKind(place ?? '') === 'folder'
@@ -56,16 +56,16 @@ export async function updateProduction(given: Invocation): Promise<void> {
   const RecoveryFile = await secure({ client, world, progress }, wish.file)
   const Warnings = [...done.Warnings, ...failures]
   const json = JSON.stringify({ ...done, Warnings, RecoveryFile })
-  world.print(flags.has('json') ? json : 'The production settings are on.')
+  world.print(flags.has('json') ? json : 'Swarm updated.')
 }
 
 async function turnOff(given: Invocation, prompt: Prompt): Promise<void> {
   const { flags, world, client } = given
-  const plan = await client.ask('DELETE /production', { plan: true }).catch(explainAge)
+  const plan = await client.ask('DELETE /production', { plan: true })
   if (flags.has('plan')) return printPlan(given, plan)
   await confirmPlan(given, plan, prompt)
   const done = await client.ask('DELETE /production', {})
-  world.print(flags.has('json') ? JSON.stringify(done) : 'The production settings are off.')
+  world.print(flags.has('json') ? JSON.stringify(done) : 'Swarm updated.')
 }
 
 function printPlan({ flags, world }: Invocation, plan: ProductionPlanJson): void {

@@ -130,8 +130,8 @@ async function withProtection(client: Client, node: ExaminedNode): Promise<Exami
     return { ...node, protection }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // A released daemon lacks the operation, and a token may lack the right.
-    if (isCode(error, 'not-found') || isCode(error, 'permission-denied')) return node
+    // A token may lack the right.
+    if (isCode(error, 'permission-denied')) return node
     const finding = {
       Check: 'protection',
       Result: 'unknown',

@@ -18,7 +18,7 @@ import {
   textsAt,
 } from '../../lib/json/json.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
-import { checkProductionFlags, PRODUCTION_FLAGS } from '../backup/production-flags.ts'
+import { PRODUCTION_FLAGS, PRODUCTION_NAMES } from '../backup/production-flags.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
@@ -45,7 +45,7 @@ const LISTEN_FLAG: FlagSpec = {
   help: "Listen address: IP[:PORT] (default: the daemon's --listen address)",
 }
 
-const ADDRESS_FLAGS: readonly FlagSpec[] = [
+export const ADDRESS_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--advertise-addr <ADDR>',
     help: 'Address that other nodes use to reach this node: IP[:PORT] or interface',
@@ -101,6 +101,7 @@ const NETWORK_FLAGS: readonly FlagSpec[] = [
 
 const INIT_GROUPS = {
   'This node': '*-addr availability',
+  'Mirrors and backups': PRODUCTION_NAMES.join(' '),
   Networks: 'default-addr-* data-path-port',
   Security: 'autolock encrypt-networks cert-expiry external-ca',
   Managers: 'name dispatcher-heartbeat max-snapshots snapshot-interval force-new-cluster',
@@ -115,33 +116,18 @@ export const initCommand: CommandSpec = {
     ...ADDRESS_FLAGS,
     ...SETTING_FLAGS,
     ...NETWORK_FLAGS,
+    ...PRODUCTION_FLAGS,
     {
       flags: '--force-new-cluster',
       help: 'Recover from a permanent loss of quorum, with this node as the only manager',
     },
-    { flags: '--restore <FILE>', help: 'Same as backup restore', isHidden: true },
-    {
-      flags: '--survivor <NODE>',
-      help: "A node that still exists and keeps its volumes, or '*' for all",
-      isHidden: true,
-      isList: true,
-    },
-    { ...YES_FLAG, isHidden: true },
   ]),
-  examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10'],
+  examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10', 'tsswarm init --backup-to s3:s3.example.com/shop'],
   run: async (given) => {
     const { flags, world, client } = given
-    const backup = flags.text('restore')
-    if (backup !== undefined) {
-      if (flags.has('force-new-cluster'))
-        throw usageError('--force-new-cluster cannot be used with --restore')
-      refuseSettings(flags, 'restore')
-      return (await import('../backup/restore.ts')).restoreSwarm(given, backup, addressBody(flags))
-    }
-    const stray = ['survivor', 'yes'].find(flags.isGiven)
-    if (stray !== undefined) throw usageError(`--${stray} can only be used with --restore`)
     const isForced = flags.has('force-new-cluster')
-    if (isForced) refuseSettings(flags, 'force-new-cluster', [AVAILABILITY_FLAG, LISTEN_FLAG])
+    if (isForced) refuseSettings(flags)
+    const protect = isForced ? undefined : (await import('../backup/new-swarm.ts')).prepareInit(given)
     const nodeId = await client.post('/swarm/init', {
       body: {
         ...addressBody(flags),
@@ -153,16 +139,16 @@ export const initCommand: CommandSpec = {
     if (!isForced) await warnOfSubnetOverlap(client, world, flags)
     if (!isForced) await noteEncryption(client, world)
     printNodeWarnings(world, await client.get('/info').catch(() => undefined))
-    if (flags.has('json')) {
-      world.print(JSON.stringify({ NodeID: nodeId }))
-      return
+    if (flags.has('json')) world.print(JSON.stringify({ NodeID: nodeId }))
+    else {
+      world.print(`Swarm initialized: current node (${String(nodeId)}) is now a manager.\n`)
+      await printJoinHint(client, world, { role: 'worker', nodeId: String(nodeId) })
+      world.print(
+        "To add a manager to this swarm, run 'tsswarm join-token manager' and follow the instructions.\n",
+      )
+      if (flags.has('autolock')) await printUnlockHint(client, world)
     }
-    world.print(`Swarm initialized: current node (${String(nodeId)}) is now a manager.\n`)
-    await printJoinHint(client, world, { role: 'worker', nodeId: String(nodeId) })
-    world.print(
-      "To add a manager to this swarm, run 'tsswarm join-token manager' and follow the instructions.\n",
-    )
-    if (flags.has('autolock')) await printUnlockHint(client, world)
+    await protect?.()
   },
 }
 
@@ -208,16 +194,13 @@ function networkBody(flags: Flags): JsonObject {
   })
 }
 
-/**
- * Throws a usage error if the flag `cause` is used with a setting of the swarm, such as
- * `--autolock`, or with one of `others`. The recovered swarm inherits these from the old one.
- */
-function refuseSettings(flags: Flags, cause: string, others: readonly FlagSpec[] = []): void {
-  const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, ...others]
+/** Throws if `--force-new-cluster` comes with a setting that the recovered swarm inherits. */
+function refuseSettings(flags: Flags): void {
+  const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, ...PRODUCTION_FLAGS, AVAILABILITY_FLAG, LISTEN_FLAG]
   for (const name of refused.map(({ flags: spelling }) => nameOfFlag(spelling)))
     if (flags.isGiven(name))
       throw usageError(
-        `--${name} cannot be used with --${cause}: the swarm keeps its settings, change them afterwards`,
+        `--${name} cannot be used with --force-new-cluster: the swarm keeps its settings, change them afterwards`,
       )
 }
 
@@ -307,47 +290,37 @@ export const joinTokenCommand: CommandSpec = {
   },
 }
 
-const UPDATE_FLAGS: readonly FlagSpec[] = [
-  ...SETTING_FLAGS,
-  {
-    flags: '--wait-for-volumes',
-    help: "Let a task wait while its volume's node is down (=false: start it without its data)",
-  },
-]
-
 const updateCommand: CommandSpec = {
   name: 'update',
   summary: "Update the swarm's settings",
   args: '',
   flags: [
-    ...UPDATE_FLAGS,
+    ...SETTING_FLAGS,
     ...[
       ...PRODUCTION_FLAGS,
-      { flags: '--plan', help: 'Only print what --production or --production=false would do' },
+      { flags: '--plan', help: 'Only print what these flags would do' },
       YES_FLAG,
-    ].map((flag) => ({ ...flag, group: 'Production' })),
+    ].map((flag) => ({ ...flag, group: 'Mirrors and backups' })),
   ],
   examples: [
-    'tsswarm swarm update --production --backup-to s3:s3.example.com/shop',
+    'tsswarm swarm update --backup-to s3:s3.example.com/shop',
     'tsswarm swarm update --name production',
     'tsswarm swarm update --task-history-limit 10',
     'tsswarm swarm update --log-opt max-size=10m --log-opt max-file=3',
   ],
   run: async (given) => {
     const { flags, world, client } = given
-    const setting = UPDATE_FLAGS.map((flag) => nameOfFlag(flag.flags)).find(flags.isGiven)
-    checkProductionFlags(flags)
-    if (flags.isGiven('production')) {
+    const setting = SETTING_FLAGS.map((flag) => nameOfFlag(flag.flags)).find(flags.isGiven)
+    const protection = PRODUCTION_NAMES.find(flags.isGiven)
+    if (protection !== undefined) {
       if (setting !== undefined)
-        throw usageError(`--${setting} cannot be used with --production: run two commands`)
+        throw usageError(`--${setting} cannot be used with --${protection}: run two commands`)
       return (await import('../backup/update-production.ts')).updateProduction(given)
     }
     const stray = ['plan', 'yes'].find(flags.isGiven)
-    if (stray !== undefined) throw usageError(`--${stray} can only be used with --production`)
+    if (stray !== undefined) throw usageError(`--${stray} can only be used with --production or --backup-to`)
     if (setting === undefined) throw usageError('no setting was given')
-    const waits = compact({ WaitForVolumes: flags.choice('wait-for-volumes') })
-    const edit = (spec: JsonObject): JsonObject => ({ ...withSettings(spec, flags), ...waits })
-    await updateSwarm(client, { edit, rotate: undefined })
+    await updateSwarm(client, { edit: (spec) => withSettings(spec, flags), rotate: undefined })
     if (flags.has('json')) world.print('{}')
     else {
       world.print('Swarm updated.')
@@ -423,7 +396,7 @@ export const swarmCommands: readonly CommandSpec[] = [
   reconnectCommand,
 ]
 
-function addressBody(flags: Flags): Readonly<Record<string, string>> {
+export function addressBody(flags: Flags): Readonly<Record<string, string>> {
   return {
     ListenAddr: flags.text('listen-addr') ?? '',
     AdvertiseAddr: flags.text('advertise-addr') ?? '',

@@ -1,15 +1,16 @@
 /**
  * `machine add` turns hosts into nodes. It logs in, judges the hosts (`checks.ts`), installs
- * tsswarm (`prepare.ts`), creates or joins the swarm (`form-swarm.ts`), and may turn the production
- * settings on (`production.ts`). A second run continues where the first one has ended.
+ * tsswarm (`prepare.ts`), creates or joins the swarm (`form-swarm.ts`), and sets up its mirrors
+ * and backups (`production.ts`). A second run continues where the first one has ended.
  */
 
 import { defined } from '../../lib/assert.ts'
 import { flagAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { findKeySource } from '../backup/keys.ts'
-import { readWish } from '../backup/production.ts'
-import { checkProductionFlags } from '../backup/production-flags.ts'
+import { askForBackups, checkNewSwarm } from '../backup/new-swarm.ts'
+import { applyWish, type Backups, readWish } from '../backup/production.ts'
+import { PRODUCTION_NAMES } from '../backup/production-flags.ts'
 import type { Invocation } from '../command.ts'
 import { findContext } from '../context/store.ts'
 import { Prompt, withPromptOnStderr } from '../prompt.ts'
@@ -23,24 +24,21 @@ import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { listPorts } from './port-checks.ts'
 import { examine, forAll, type NewHost, prepareHosts, refuse, withAddresses } from './prepare.ts'
-import { checkSwarm, enableProduction, probeHosts } from './production.ts'
+import { checkSwarm, probeHosts } from './production.ts'
 import { Progress } from './progress.ts'
 import { readGivenReleases } from './release.ts'
-import { callDaemon, listNodes } from './remote-daemon.ts'
+import { callDaemon, listNodes, newAsker } from './remote-daemon.ts'
 import { chooseContextToAddTo } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
 
 export async function addMachines(given: Invocation): Promise<void> {
   const { args, flags, world } = given
-  const stray = ['drill', 'backup'].find(flags.isGiven)
-  if (stray !== undefined) throw usageError(`--${stray} belongs to 'tsswarm machine restore'`)
-  checkProductionFlags(flags)
   const addresses = args.map(parseSshAddress)
   const labels = parseLabels(flags.list('label'), 'label')
   const archives = await readGivenReleases(given)
   const network = flags.text('advertise-addr')
   const context = await chooseContextToAddTo(given)
-  const wish = flags.has('production') ? readWish(flags, world, context.name) : undefined
+  const wish = readWish(flags, world, context.name)
   const readKeys = findKeySource(flags, world)
   const progress = new Progress(world, flags)
   const logins = new Logins(world, progress)
@@ -53,8 +51,6 @@ export async function addMachines(given: Invocation): Promise<void> {
         : await logins.openManager(context.name, context.addresses)
     // Nothing can be asked earlier, because this process would compete with `ssh` for the keyboard.
     const prompt = new Prompt(withPromptOnStderr(world))
-    const keys = await readKeys(prompt, (text) => progress.say('destination', text))
-    const setup = wish && { wish, keys, world, progress }
     await becomeRoot([...opened], world, prompt)
     const hosts = await forAll([...opened], (login) => examine(login, world, progress))
 
@@ -70,7 +66,14 @@ export async function addMachines(given: Invocation): Promise<void> {
       throw usageError(
         "--encrypt-networks is for a new swarm: change this one with 'tsswarm swarm update --encrypt-networks'",
       )
-    if (setup) await checkSwarm(setup, login)
+    let backups: Backups | undefined
+    if (login === undefined) {
+      checkNewSwarm(given, wish)
+      backups = await askForBackups(given, wish, prompt, progress)
+    } else if (PRODUCTION_NAMES.some(flags.isGiven)) {
+      backups = { wish, keys: await readKeys(prompt, (text) => progress.say('destination', text)) }
+      await checkSwarm(backups, login)
+    }
     const encrypts = (all: readonly NewHost[]): boolean =>
       login ? isEncrypting(swarm) : (choice ?? all.some(({ ip }) => isPublicAddress(ip)))
 
@@ -89,16 +92,13 @@ export async function addMachines(given: Invocation): Promise<void> {
       },
     )
 
-    if (setup) await probeHosts(setup, [...opened])
+    if (backups) await probeHosts(backups, [...opened], progress)
 
-    // The first host decides by its own address, so a release that knows no such setting works too.
-    const isUsual = encrypts(newcomers) === isPublicAddress(newcomers[0]?.ip ?? '')
-    const spec =
-      choice === undefined && isUsual ? undefined : { EncryptNetworks: encrypts(newcomers) }
+    const spec = { EncryptNetworks: encrypts(newcomers) }
     const job = { world, progress, context, labels, spec, isManagerWanted: flags.has('manager') }
     await formSwarm(hosts, newcomers, login, job)
     await reportEncryption(login ?? first.login, newcomers, progress)
-    if (setup) await enableProduction(setup, login ?? first.login)
+    if (backups) await applyWish({ client: newAsker(login ?? first.login), world, progress }, backups)
     const all = await listNodes(login ?? first.login)
     printMachines(world, flags, findContext(world.env, context.name) ?? context, all)
   } finally {

@@ -94,13 +94,6 @@ export async function printUserData({ flags, world, client }: Invocation): Promi
       'only an administrator may read the join token: use another token',
     )
   const managers = listAt(nodes).filter((node) => textAt(node, 'ManagerStatus', 'Addr') !== '')
-  if (
-    managers.some((node) => textAt(node, 'Description', 'Engine', 'EngineVersion').startsWith('0.'))
-  )
-    throw new SwarmError(
-      'failed-precondition',
-      "a manager is too old to send its release: run 'tsswarm upgrade' first",
-    )
   // The managers judge the token by their own clocks.
   const expires = new Date(Date.parse(textAt(info, 'SystemTime')) + lifeMs)
   const values = {

@@ -24,14 +24,6 @@ const HOST_FLAGS: readonly FlagSpec[] = [
   ALLOW_UNSIGNED_FLAG,
 ]
 
-const RESTORE_FLAGS: readonly FlagSpec[] = [
-  {
-    flags: '--drill',
-    help: 'Practise beside the running swarm: resume no backups, and use another context',
-  },
-  { flags: '--backup <ID>', help: "The swarm's backup to restore (default: the newest)" },
-]
-
 const addCommand: CommandSpec = {
   name: 'add',
   summary: 'Install tsswarm on hosts over SSH, and make them nodes of a new or the current swarm',
@@ -51,21 +43,15 @@ const addCommand: CommandSpec = {
       help: 'Context of the swarm. A new name creates a swarm (default: the current one, or "swarm")',
     },
     ...PRODUCTION_FLAGS,
-    { flags: '--restore <FILE>', help: 'Same as machine restore', isHidden: true },
-    ...RESTORE_FLAGS.map((flag) => ({ ...flag, isHidden: true })),
     ...LIST_FLAGS,
   ],
   examples: [
-    'tsswarm machine add --manager a b c --production --backup-to s3:s3.example.com/shop',
+    'tsswarm machine add --manager a b c --backup-to s3:s3.example.com/shop',
     'tsswarm machine add --manager root@10.0.0.1 root@10.0.0.2 root@10.0.0.3',
     'tsswarm machine add --label disk=ssd admin@db.example.com:2222',
     'tsswarm machine add --context staging --advertise-addr eth1 root@staging.example.com',
   ],
-  run: async (given) => {
-    const file = given.flags.text('restore')
-    if (file === undefined) return (await import('./add.ts')).addMachines(given)
-    return (await import('./restore.ts')).restoreByFlag(given, file)
-  },
+  run: async (given) => (await import('./add.ts')).addMachines(given),
 }
 
 const restoreCommand: CommandSpec = {
@@ -73,7 +59,11 @@ const restoreCommand: CommandSpec = {
   summary: 'Bring a lost swarm back on new hosts, from its recovery file',
   args: '<file> <host...>',
   flags: [
-    ...RESTORE_FLAGS,
+    {
+      flags: '--drill',
+      help: 'Practise beside the running swarm: resume no backups, and use another context',
+    },
+    { flags: '--backup <ID>', help: "The swarm's backup to restore (default: the newest)" },
     ...HOST_FLAGS,
     { flags: '--context <NAME>', help: 'Context of the swarm (default: the one in the file)' },
     ...LIST_FLAGS,

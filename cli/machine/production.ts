@@ -1,51 +1,32 @@
-/** The parts of `machine add --production` that come before and after the swarm is formed. */
+/** Checks the settings of `machine add` for mirrors and backups, before it changes a swarm. */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { listAt } from '../../lib/json/json.ts'
-import {
-  checkFile,
-  explainAge,
-  listPlanLines,
-  probe,
-  secure,
-  toSettings,
-  type Wish,
-} from '../backup/production.ts'
+import { type Backups, checkFile, probe } from '../backup/production.ts'
 import { getSwarmId } from '../backup/recovery-file.ts'
-import type { World } from '../command.ts'
 import type { Login } from './login.ts'
 import { forAll } from './prepare.ts'
 import type { Progress } from './progress.ts'
 import { callDaemon, newAsker } from './remote-daemon.ts'
 
-export type Setup = {
-  readonly wish: Wish
-  /** The destination's keys in base64, or an empty text. */
-  readonly keys: string
-  readonly world: World
-  readonly progress: Progress
-}
-
-/** Throws if the settings cannot be applied. `manager` is undefined if the swarm is new. */
-export async function checkSwarm({ wish, keys }: Setup, manager: Login | undefined): Promise<void> {
-  const client = manager && newAsker(manager)
-  const present = await client?.ask('GET /production', {}).catch(explainAge)
-  if (keys !== '' && wish.backupTo === undefined && !present?.BackupTo)
+/** Throws if the settings cannot be applied to the swarm that exists already. */
+export async function checkSwarm({ wish, keys }: Backups, manager: Login): Promise<void> {
+  const client = newAsker(manager)
+  const { Enabled, BackupTo } = await client.ask('GET /production', {})
+  if (keys !== '' && wish.backupTo === undefined && !BackupTo)
     throw new SwarmError('invalid-argument', '--credentials-file needs --backup-to')
-  if (manager === undefined || client === undefined) return checkFile(wish, '', false)
-  const place = wish.backupTo?.replace(/(?<!\/)\/+$/, '') ?? present?.BackupTo
-  const isSame = present?.Enabled && place === present.BackupTo
+  const place = wish.backupTo?.replace(/(?<!\/)\/+$/, '') ?? BackupTo
+  const isSame = (wish.isOn ?? Enabled) === Enabled && place === BackupTo
   // The settings can stop running tasks, which needs the user's consent to a plan.
   if (!isSame && listAt(await callDaemon(manager, 'GET', '/services')).length > 0)
     throw new SwarmError(
       'failed-precondition',
-      "the swarm has services already, and nothing was changed. Add the hosts without --production. Then run 'tsswarm swarm update --production', which first shows what it does to the services",
+      "the swarm has services already, and nothing was changed. Add the hosts without --production and --backup-to. Then give these flags to 'tsswarm swarm update', which first shows what it does to the services",
     )
   const { Settings } = await client.ask('GET /backup-schedule', {})
   checkFile(wish, getSwarmId(await callDaemon(manager, 'GET', '/info')), Settings !== undefined)
 }
 
-export async function probeHosts(setup: Setup, logins: readonly Login[]): Promise<void> {
-  const { wish, keys, progress } = setup
+export async function probeHosts({ wish, keys }: Backups, logins: readonly Login[], progress: Progress): Promise<void> {
   const { backupTo } = wish
   if (backupTo === undefined) return
   const test = (login: Login): Promise<void> =>
@@ -60,15 +41,4 @@ export async function probeHosts(setup: Setup, logins: readonly Login[]): Promis
     const end = 'No swarm was created or changed. After the fix, run the same command again.'
     throw new SwarmError('failed-precondition', `${messageOf(error)}\n${end}`)
   }
-}
-
-export async function enableProduction(setup: Setup, manager: Login): Promise<void> {
-  const { wish, keys, world, progress } = setup
-  const client = newAsker(manager)
-  const settings = toSettings(wish, await client.ask('GET /production', {}).catch(explainAge))
-  const plan = await progress.during('swarm', 'turning the production settings on', () =>
-    client.ask('POST /production', { body: { ...settings, Credentials: keys } }),
-  )
-  for (const line of listPlanLines(plan)) progress.say('swarm', line)
-  await secure({ client, world, progress }, wish.file)
 }

@@ -19,9 +19,10 @@ import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import { formatRecoveryFile } from '../../rules/data/recovery-file.ts'
 import { type TestBackend, WALL_MS } from '../../test/backend.ts'
 import { node } from '../../test/build.ts'
-import { type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
+import { type CliOptions, type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
 import { advanceBackup } from '../../test/stored-backups.ts'
 import { specOf, TokenWorld } from '../../test/token-world.ts'
+import { getProduction } from '../../manager/model/production.ts'
 import { readRecoveryFile } from '../backup/recovery-file.ts'
 import type { World } from '../command.ts'
 import { findContext, readContexts, saveContext } from '../context/store.ts'
@@ -103,9 +104,9 @@ function send({ body, ...call }: { path: string; body?: string }) {
   })
 }
 
-function run(line: string): Promise<CliResult> {
+function run(line: string, options: CliOptions = {}): Promise<CliResult> {
   const args = `machine ${line} --archive ~/release`.replaceAll('~', home).split(' ')
-  return runCli('', args, { env, onSleep: () => advanceBackup(backend) })
+  return runCli('', args, { ...options, env, onSleep: () => advanceBackup(backend) })
 }
 
 function beOutside(): void {
@@ -118,8 +119,8 @@ function beInside(): void {
 
 const view = () => backend.store.view()
 
-describe('machine add --production', () => {
-  const ADD = 'add new --context shop --production --backup-to s3:s3.test/shop'
+describe('machine add', () => {
+  const ADD = 'add new --context shop --backup-to s3:s3.test/shop'
 
   test('a wrong key leaves no swarm, and a second run ends with the file and a backup', async () => {
     beOutside()
@@ -141,12 +142,30 @@ describe('machine add --production', () => {
     expect((await run(`${ADD} --recovery-file ~/new`)).code).toBe(0)
   })
 
+  test.each<[string, CliOptions, string]>([
+    ['', {}, ''],
+    ['', { answer: '\n' }, ''],
+    ['', { answer: 's3://bucket\n/backups\n' }, '/backups'],
+    [' --production=false', { answer: '/backups\n' }, '/backups'],
+    [' --production=false', {}, ''],
+  ])('a new swarm%s with %j has its backups in "%s"', async (flag, options, backupTo) => {
+    await world.succeed('POST /tsswarm/v1/production', {})
+    beOutside()
+    backend.init = async () => {
+      beInside()
+      return 'node1'
+    }
+
+    const { code, err } = await run(`add new --context shop${flag}`, options)
+
+    expect(code, err).toBe(0)
+    expect(getProduction(view())).toMatchObject({ isOn: flag === '', backupTo })
+    expect(err.includes("run 'tsswarm swarm update --backup-to")).toBe(backupTo === '')
+  })
+
   test.each([
     [`${ADD} --recovery-file ~/file`, 'that of another swarm'],
-    ['add new --context shop --backup-to /backups', 'add --production'],
     ['add new --context shop --production --credentials-file ~/file', 'needs --backup-to'],
-    ['add new --drill', "belongs to 'tsswarm machine restore'"],
-    ['add new --restore ~/file --production', 'keeps its settings'],
     ['restore ~/release new', 'save the file as UTF-8'],
   ])('%s is refused before the installation', async (line, message) => {
     beOutside()
@@ -200,7 +219,7 @@ describe('machine restore', () => {
 
   test('replaces the lost nodes and the context, and resumes, also after an interruption', async () => {
     breaksAt = 'GET /tsswarm/v1/volumes'
-    expect((await run('add --restore ~/file new')).err).toContain('connection is lost')
+    expect((await run('restore ~/file new')).err).toContain('connection is lost')
     expect(getBackupSchedule(view()).isPaused).toBe(true)
     breaksAt = ''
 

@@ -12,7 +12,6 @@ import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
 import type { Input } from '../../rules/api/operations.ts'
 import type { Recovery } from '../../rules/data/recovery-file.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
-import { PRODUCTION_NAMES } from '../backup/production-flags.ts'
 import { checkCurrent, getSwarmId, readRecoveryFile } from '../backup/recovery-file.ts'
 import type { Invocation, World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
@@ -48,17 +47,6 @@ import { becomeRoot } from './sudo.ts'
 const UNCHANGED = 'The hosts have tsswarm now, but no swarm was created or changed.'
 
 type Request = Input<'POST /stored-backups/restore'>['body']
-
-/** `machine add --restore` is another spelling of `machine restore`. */
-export function restoreByFlag(given: Invocation, path: string): Promise<void> {
-  const { flags } = given
-  const stray = [...PRODUCTION_NAMES, 'encrypt-networks'].find(flags.isGiven)
-  if (stray !== undefined)
-    throw usageError(`--${stray} cannot be used with --restore: the swarm keeps its settings`)
-  if (flags.choice('manager') === false)
-    throw usageError("--restore makes all hosts managers: add workers later with 'machine add'")
-  return restoreMachines({ ...given, args: [path, ...given.args] })
-}
 
 export async function restoreMachines(given: Invocation): Promise<void> {
   const { flags, world } = given

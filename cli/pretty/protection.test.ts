@@ -597,14 +597,8 @@ test.each([
   expect(Services.every(({ Survives }) => Survives === 'yes')).toBe(true)
 })
 
-test('with safeguards, the notes name what a service may reach, and a node that closes nothing', () => {
+test('the notes name what a service may reach', () => {
   const spec = { task: { container: { reach: ['cloud-metadata'] } } }
-  const listNotes = (statedVersion: number): string => {
-    const production = { ...emptyProduction, isOn: true, statedVersion }
-    const nodes = [host(1, { description: { version: 5 } }), host(2), host(3)]
-    return judgeShop({ spec, nodes, cluster: { production } }).Notes.join('\n')
-  }
 
-  expect(listNotes(6)).toMatch(/may reach cloud-metadata\.\n.*until that node is upgraded/)
-  expect(listNotes(5)).not.toMatch(/may reach|is upgraded/)
+  expect(judgeShop({ spec }).Notes.join('\n')).toContain('may reach cloud-metadata.')
 })

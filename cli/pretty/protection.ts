@@ -27,7 +27,7 @@ export function listShownRows({ Services }: ProtectionJson): readonly ServicePro
 
 /** Returns whether `doctor` must fail. */
 export function hasSeriousWeakness(protection: ProtectionJson | undefined): boolean {
-  return protection?.Production === true && protection.Weaknesses.some((each) => each.IsSerious)
+  return protection?.Weaknesses.some((each) => each.IsSerious) === true
 }
 
 /** Returns escaped lines. Only a command is longer than `columns`, so that it can be copied. */

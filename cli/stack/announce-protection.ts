@@ -33,8 +33,8 @@ export async function warnOfMissedPoints(
 }
 
 /**
- * Returns the table. With production settings, it first waits a while for what is being set up. The
- * deployment has succeeded, so a released daemon or a token without the right causes no error.
+ * Returns the table, after it has waited a while for what is being set up. The deployment has
+ * succeeded, so a token without the right causes no error.
  */
 export async function awaitProtection(
   { flags, world, client }: CommandContext,
@@ -50,7 +50,7 @@ export async function awaitProtection(
   const release = world.onInterrupt(() => interrupted.abort())
   let shown = ''
   try {
-    while (protection?.Production && protection.Pending.length > 0) {
+    while (protection?.Pending.length) {
       if (world.nowMs() >= endMs || interrupted.signal.aborted) break
       const line = `waiting for ${formatSome(protection.Pending, NAMED_MAX)}`
       if (line !== shown && !flags.has('quiet') && !flags.has('json')) world.warn(line)

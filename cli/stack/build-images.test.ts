@@ -8,7 +8,6 @@ import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { newDenial } from '../../engine/images/registry/refusal.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { cluster, node } from '../../test/build.ts'
 import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
 import { newNodeImage } from '../../test/images.ts'
@@ -221,17 +220,7 @@ test("a push that is denied to the swarm's login stops the deployment", async ()
 })
 
 /** Returns the tags and the context of each build of the preview `shop-pr-42`. */
-async function buildPreview(services: string, hasSafeguards: boolean) {
-  const [known] = swarm.backend.store.view().clusters.list()
-  const production = { isOn: hasSafeguards, statedVersion: CLUSTER_VERSION }
-  const object = cluster({ ...known, clusterVersion: CLUSTER_VERSION, production })
-  swarm.backend.commit([{ kind: 'update', table: 'clusters', object }])
-  for (const each of swarm.backend.store.view().nodes.list()) {
-    const description = { ...each.description, version: CLUSTER_VERSION }
-    swarm.backend.commit([
-      { kind: 'update', table: 'nodes', object: node({ ...each, description }) },
-    ])
-  }
+async function buildPreview(services: string) {
   const builds: { readonly names: string; readonly files: string }[] = []
   swarm.backend.build = async ({ names, context }) => {
     const files = context && Symbol.asyncIterator in context ? String(await buffer(context)) : ''
@@ -254,18 +243,18 @@ async function buildPreview(services: string, hasSafeguards: boolean) {
 }
 
 test.each([
-  ['shop:pr-42', true, 'shop:pr-42'],
-  ['shop-pr-42-web:1', true, 'shop-pr-42-web:1'],
-  ['shop:pr-421', true, 'shop:tsswarm-preview.shop-pr-42.pr-421'],
-  ['shop:42', true, 'shop:tsswarm-preview.shop-pr-42.42'],
-  ['shop:1', false, 'shop:1'],
-  ['shop-web', false, 'shop-web:tsswarm-preview.shop-pr-42'],
-  ['', false, 'shop-pr-42-web:tsswarm-preview.shop-pr-42'],
-])('a preview builds "%s" (safeguards: %s) as %s', async (image, hasSafeguards, names) => {
+  ['shop:pr-42', 'shop:pr-42'],
+  ['shop-pr-42-web:1', 'shop-pr-42-web:1'],
+  ['shop:pr-421', 'shop:tsswarm-preview.shop-pr-42.pr-421'],
+  ['shop:42', 'shop:tsswarm-preview.shop-pr-42.42'],
+  ['shop:1', 'shop:tsswarm-preview.shop-pr-42.1'],
+  ['shop-web', 'shop-web:tsswarm-preview.shop-pr-42'],
+  ['', 'shop-pr-42-web:tsswarm-preview.shop-pr-42'],
+])('a preview builds "%s" as %s', async (image, names) => {
   await deploy()
   const web = `web: { build: app, ${image && `image: "${image}"`} }`
 
-  expect(await buildPreview(web, hasSafeguards)).toMatchObject([{ names }])
+  expect(await buildPreview(web)).toMatchObject([{ names }])
 })
 
 const OWN_BASE = 'base:tsswarm-preview.shop-pr-42'
@@ -282,7 +271,7 @@ test.each([
   write({ 'app/second': dockerfile })
   const second = 'b: { build: { context: app, dockerfile: second, args: { TAG: latest } } }'
 
-  const [, build] = await buildPreview(`a: { build: app, image: base }, ${second}`, true)
+  const [, build] = await buildPreview(`a: { build: app, image: base }, ${second}`)
 
   if (expected === undefined) expect(build?.files).not.toContain(OWN_BASE)
   else expect(build?.files).toContain(expected)

@@ -294,6 +294,6 @@ async function pinBuilt(
   if (textAt(pin, ...IMAGE).includes('@')) return pin
   throw refuse(
     '',
-    `other nodes cannot get image ${image}: upgrade all nodes and turn on the image-exchange setting, or include a registry in the image name`,
+    `other nodes cannot get image ${image}: turn on the setting image-exchange on all nodes, or include a registry in the image name`,
   )
 }

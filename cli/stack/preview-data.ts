@@ -29,9 +29,6 @@ export async function readDataFlags(
   }
   if (!flags.isGiven('expires') && stored.Preview === undefined)
     throw usageError('--data-from needs --expires, because only a preview can get data')
-  // Such a daemon would ignore the fields.
-  if (stored.ignoresData)
-    throw refusal('--data-from needs a newer daemon, and the permission stack:read')
   const at = flags.text('data-at')
   const DataAtMs = at === undefined ? undefined : await readTime({ world, client }, DataFrom, at)
   return { DataFrom, DataAtMs, AllowOutbound: flags.has('allow-outbound') || undefined }

@@ -1,8 +1,7 @@
 /** Tests what the commands for previews say. */
 import { expect, onTestFinished, test } from 'vitest'
 import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
-import { cluster, node } from '../../test/build.ts'
+import { cluster } from '../../test/build.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FILE = `
@@ -15,16 +14,9 @@ volumes:
 `
 const WEB = 'services: { web: { image: "web:1" } }'
 
-async function start(clusterVersion = CLUSTER_VERSION): Promise<StackSwarm> {
-  const swarm = await StackSwarm.start({ clusterVersion })
+async function start(): Promise<StackSwarm> {
+  const swarm = await StackSwarm.start()
   onTestFinished(() => swarm.close())
-  for (const known of swarm.view().nodes.list()) {
-    const object = node({
-      ...known,
-      description: { ...known.description, version: clusterVersion },
-    })
-    swarm.cli.backend.commit([{ kind: 'update', table: 'nodes', object }])
-  }
   return swarm
 }
 
@@ -68,7 +60,7 @@ test('ls shows the expiry until keep ends it', async () => {
   expect((await swarm.cli.run('stack', 'keep', 'shpo')).err).toContain('no such stack: shpo')
 })
 
-test('keep says that production settings stop the tasks', async () => {
+test('keep says that new mirrors stop the tasks', async () => {
   const swarm = await start()
   const [known] = swarm.view().clusters.list()
   const object = cluster({ ...known, production: { isOn: true } })
@@ -107,14 +99,4 @@ test('--expires needs a name', async () => {
   const { err } = await (await start()).cli.run('stack', 'deploy', '--expires', '3d')
 
   expect(err).toContain('needs the name of the preview')
-})
-
-test('older managers get no expiry and no pattern', async () => {
-  const swarm = await start(4)
-  const token = await swarm.cli.run('token', 'create', 'ci', '--role', 'view', '--stack', 'a-*')
-
-  expect((await swarm.deploy(WEB, '--expires', '3d')).err).toContain(
-    'an expiry needs cluster version',
-  )
-  expect(token.err).toContain('a pattern of stacks needs cluster version')
 })

@@ -1,7 +1,6 @@
 /** The commands and flags for previews, which are stacks that remove themselves (docs/previews.md). */
 import { findDuration, formatLifetime } from '../../lib/amount.ts'
 import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
-import { refusal } from '../../lib/errors.ts'
 import type { DeploymentBody, PreviewJson } from '../../rules/api/stacks.ts'
 import { type CommandSpec, type Flags, forEachArgument } from '../command.ts'
 import { usageError } from '../usage-error.ts'
@@ -52,7 +51,7 @@ export const keepCommand: CommandSpec = {
 /** Returns the fields of a deployment for `--expires` and `--make-preview`. */
 export function readExpiry(
   flags: Flags,
-  { envRevision }: StoredSettings,
+  _stored?: StoredSettings,
 ): Pick<DeploymentBody, 'ExpiresSeconds' | 'MakePreview'> {
   const text = flags.text('expires')
   if (text === undefined) {
@@ -64,8 +63,6 @@ export function readExpiry(
     throw usageError(
       `invalid argument "${text}" for "--expires": must be a duration like 12h or 3d. To end an expiry, run 'tsswarm stack keep'`,
     )
-  // Such a daemon would ignore the fields.
-  if (envRevision === undefined) throw refusal('this daemon is too old for --expires: upgrade it')
   return { ExpiresSeconds, MakePreview: flags.has('make-preview') }
 }
 

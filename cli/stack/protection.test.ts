@@ -225,9 +225,9 @@ test('scaling warns of a second writer only if the volume allows one', async () 
     (await swarm.cli.run('service', 'scale', '-d', `shop_db=${count}`)).err
 
   expect(await scale(2)).toBe('')
-  await swarm.cli.run('volume', 'set', 'shop_data', '--single-writer')
+  await swarm.cli.run('volume', 'update', 'shop_data', '--single-writer')
   expect(await scale(3)).toContain('volume shop_data is declared single-writer')
-  await swarm.cli.run('volume', 'set', 'shop_data', '--single-writer=false')
+  await swarm.cli.run('volume', 'update', 'shop_data', '--single-writer=false')
   expect(await scale(4)).toBe('')
 })
 
@@ -248,19 +248,4 @@ test('a service whose volume has one writer gets no canary', async () => {
   )
 
   expect(err).toContain('volume shop_data allows only one writer')
-})
-
-test('the newer settings wait until all managers are upgraded', async () => {
-  swarm = await StackSwarm.start({ clusterVersion: 4, files: { key: 'a' } })
-  const backups = ['check_interval: 0', 'timeout: 1h', 'exclude: [a]', 'timezone: UTC']
-
-  for (const keys of [
-    'single_writer: false',
-    ...backups.map((each) => `backup: { ${TO}, ${each} }`),
-  ])
-    expect((await swarm.deploy(declaring(keys))).err).toContain('needs cluster version 5')
-  expect((await swarm.cli.run('volume', 'set', 'a', '--single-writer')).err).toContain(
-    'needs cluster version 5',
-  )
-  expect(await swarm.deploy(declaring('standbys: 0'))).toMatchObject({ code: 0 })
 })

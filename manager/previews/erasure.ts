@@ -15,7 +15,7 @@ import {
   type PreviewSettings,
 } from '../model/stack-settings/previews.ts'
 import { putSettings } from '../model/stack-settings/settings.ts'
-import { isDiscarded, isUpToDate } from '../model/volumes/copies.ts'
+import { isDiscarded } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import {
   findNodeVolume,
@@ -77,7 +77,5 @@ function listHolders(
     return isNodeUp(view, node.id) ? mayHaveVolume(node, name) : findNodeVolume(node, name)
   })
   const users = tasks.filter((task) => listVolumeMounts(task).some((mount) => mount.name === name))
-  return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter((id) =>
-    isUpToDate(view, id),
-  )
+  return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter((id) => view.nodes.get(id) !== undefined)
 }

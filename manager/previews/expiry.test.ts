@@ -391,12 +391,6 @@ test('a huge number of volumes is refused before their names are listed', () => 
   expect(() => new Swarm().deploy(wanted)).toThrow('at most 2000 volumes')
 })
 
-test('a node of an older version keeps previews away', () => {
-  const swarm = new Swarm()
-  swarm.describe('n2', { version: 4 })
-
-  expect(() => swarm.deploy()).toThrow('node n2 could not delete')
-})
 
 test.each<[string, (swarm: Swarm) => unknown]>([
   ['keep', (swarm) => swarm.change('keep')],

@@ -4,10 +4,11 @@ import { about, base64, flag, type Infer, object, some, text, texts } from './sc
 
 export type ProductionJson = Infer<typeof ProductionJson>
 const ProductionJson = object(
-  { Enabled: flag },
+  { Enabled: about(flag, 'whether new volumes get mirrors and checkpoints') },
   {
     BackupTo: about(text, 'the place above the repositories of the backups'),
     Timezone: text,
+    Warnings: about(texts, 'what the hosts lack for mirrors and backups'),
   },
 )
 
@@ -26,23 +27,14 @@ export const PRODUCTION = {
     summary: 'The production settings of the swarm',
     reply: ProductionJson,
   },
-  'GET /safeguards': {
-    id: 'inspectSafeguards',
-    permission: 'authenticated',
-    summary:
-      'Whether the safeguards apply. Every caller needs this to deploy a file in the same way.',
-    reply: object({
-      Enabled: flag,
-      Supported: about(flag, 'whether all managers know the safeguards, and large folders'),
-    }),
-  },
   'POST /production': {
     id: 'enableProduction',
     permission: 'admin',
     summary:
-      'Turns the production settings on, or changes them. A field that is left out stays. This node first tests the destination.',
+      'Turns mirrors and checkpoints on, and sets the repository of the backups. A text that is left out stays. This node first tests the destination.',
     query,
     body: some({
+      Enabled: about(flag, 'false turns mirrors and checkpoints off; the default is true'),
       BackupTo: about(text, 's3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH'),
       Credentials: base64,
       Timezone: about(text, 'of the nightly backups'),
@@ -55,7 +47,7 @@ export const PRODUCTION = {
   'DELETE /production': {
     id: 'disableProduction',
     permission: 'admin',
-    summary: 'Turns the production settings off. Volumes keep the protection that they have.',
+    summary: 'Turns mirrors and checkpoints off. Volumes keep their mirrors, and the backups go on.',
     query,
     reply: ProductionPlanJson,
     refusesUnknownParameters: true,

@@ -50,7 +50,7 @@ const WeaknessJson = object(
 export type ProtectionJson = Infer<typeof ProtectionJson>
 const ProtectionJson = object(
   {
-    Production: about(flag, 'whether the swarm has production settings'),
+    Production: about(flag, 'whether new volumes get mirrors and checkpoints'),
     Services: about(list(ServiceProtectionJson), 'by name'),
     Omitted: about(count, 'the number of further services, which were not judged'),
     Weaknesses: about(list(WeaknessJson), 'the serious ones first'),

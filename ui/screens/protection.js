@@ -55,7 +55,7 @@ export function Protection({ state, stack }) {
     <${Section} title="Protection" tools=${toggle}>
       ${error && html`<p class="box waiting" role="status">This table may be out of date: ${error}</p>`}
       <p class="row">
-        <${Badge} tone=${value.Production ? 'running' : 'stopped'} word=${`production settings ${value.Production ? 'on' : 'off'}`} />
+        <${Badge} tone=${value.Production ? 'running' : 'stopped'} word=${`mirrors and checkpoints ${value.Production ? 'on' : 'off'}`} />
         <span>${summarizeSurvival(Services)} ${groups.length > 0 && `There ${value.Weaknesses.length === 1 ? 'is 1 risk' : `are ${value.Weaknesses.length} risks`}.`}</span>
       </p>
       ${rows.length > 0 && protectionTable(state, isShort ? rows.slice(0, SHORT_ROWS) : rows)}
@@ -133,11 +133,13 @@ function ProductionSettings({ isOn }) {
   const destination = value?.BackupTo
   return html`
     <details class="more-fields">
-      <summary>Production settings and the recovery file</summary>
+      <summary>Mirrors, backups and the recovery file</summary>
       <div class="card padded section">
-        <p>${isOn ? 'Each volume gets a mirror, or the best that the hosts allow.' : 'With production settings, each volume gets a mirror, or the best that the hosts allow, and hourly backups.'} ${isOn && value && (destination ? html`The nightly backups go to <code>${destination}</code>.` : 'They have no repository for backups yet.')}</p>
+        <p>${isOn ? 'Each new volume gets a mirror and checkpoints, or the best that the hosts allow.' : 'New volumes get no mirror and no checkpoints. To turn them on:'}</p>
+        ${!isOn && html`<${Command} words=${['swarm', 'update', '--production']} />`}
+        ${value && html`<p>${destination ? html`The backups go to <code>${destination}</code>.` : 'The swarm has no repository for backups yet.'}</p>`}
         <p>The backups of the swarm hold all of its secrets. ${isAdmin() ? 'You' : 'An administrator'} can therefore choose their repository only on the command line:</p>
-        <${Command} words=${['swarm', 'update', '--production', '--backup-to', 'REPOSITORY']} />
+        <${Command} words=${['swarm', 'update', '--backup-to', 'REPOSITORY']} />
         <p>That writes the recovery file, which brings everything back after the loss of all hosts. To write it again:</p>
         <${Command} words=${['backup', 'recovery-file']} />
       </div>

@@ -80,18 +80,6 @@ test("a pattern deploys a file with production's names, and gets objects of its 
   expect(await world.succeed('GET /secrets/shop_key')).toEqual(before)
 })
 
-test('while an older manager could lead, a preview is not promised data of its own', async () => {
-  const world = await new TokenWorld().deploy()
-  const object = { ...getCluster(world.backend.store.view()), clusterVersion: 5 }
-  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-  const Mounts = [{ Type: 'volume', Source: 'shop_data', Target: '/d' }]
-
-  const { text } = await deploy(world.admin, 'shop-pr-1', { Mounts })
-
-  expect(text).not.toContain('own volume')
-  expect(text).toContain('upgrade all nodes')
-})
-
 test('a token for previews only can make no lasting service', async () => {
   const world = new TokenWorld()
   const ci = await world.asNew({ ...CI, PreviewsOnly: true })

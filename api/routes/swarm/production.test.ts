@@ -1,5 +1,6 @@
-/** Tests the plan of the production settings, their rights, and the order of updates in the API. */
+/** Tests the plan of the production settings and their rights. */
 import { expect, onTestFinished, test } from 'vitest'
+import { FORMER_REPLIES } from '../../../migrations/api/former-replies.ts'
 import { StackSwarm } from '../../../test/stack-swarm.ts'
 import { specOf, TokenWorld } from '../../../test/token-world.ts'
 
@@ -10,7 +11,7 @@ const FILE = `services:
   db: { image: db:1, volumes: [data:/data] }
 volumes: { data: {} }`
 
-test('a plan names each volume and service and changes nothing, and no file has to repeat it', async () => {
+test('a plan names each volume and changes nothing, and no file has to repeat it', async () => {
   const swarm = await StackSwarm.start()
   onTestFinished(() => swarm.close())
   await swarm.deploy(FILE.replace(', deploy: { update_config: { delay: 1s } }', ''))
@@ -22,17 +23,22 @@ test('a plan names each volume and service and changes nothing, and no file has 
   expect(plan).toMatchObject({
     Changes: expect.arrayContaining([
       'volume shop_data gets a mirror of 1GiB and hourly backups',
-      'updates of shop_web start the new task first',
     ]),
   })
   await swarm.postAsDocker('/tsswarm/v1/production', BODY)
   expect((await swarm.deploy(FILE)).err).not.toContain('keeps the settings')
-  expect((await swarm.cli.run('service', 'inspect', '--pretty', 'shop_web')).out).toMatch(
-    /Update order: +start-first/,
-  )
   expect((await swarm.cli.run('volume', 'update', '--mirrors', '0', 'other')).err).toContain(
     'write "mirrors: 0"',
   )
+})
+
+test('the command of the previous version learns that folders and previews are safe', async () => {
+  const world = await new TokenWorld().deploy()
+  const scoped = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
+
+  const { status, text } = await scoped(`GET ${FORMER_REPLIES[0].path}`)
+
+  expect([status, JSON.parse(text)]).toEqual([200, { Enabled: true, Supported: true }])
 })
 
 test('only an administrator changes the settings or reaches their secrets', async () => {

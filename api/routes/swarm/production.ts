@@ -3,6 +3,9 @@
  * them, because their destination receives every secret.
  */
 import { checkUnscoped } from '../../../manager/model/access/access.ts'
+import { listLacks } from '../../../manager/model/survival/lacks.ts'
+import { isHeldBack } from '../../../manager/model/cluster-version.ts'
+import { refusal } from '../../../lib/errors.ts'
 import { getProduction } from '../../../manager/model/production.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import type { ProductionPlanJson } from '../../../rules/api/production.ts'
@@ -20,13 +23,13 @@ export const productionRoutes: readonly Route[] = [
       Enabled: isOn,
       BackupTo: backupTo || undefined,
       Timezone: timezone || undefined,
+      Warnings: listLacks(view),
     }
   }),
-  serve('GET /safeguards', async () => ({ Enabled: true, Supported: true })),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
-    const { BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
+    const { Enabled: isOn = true, BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
     const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))
-    return change(api, { isOn: true, backupTo, credentials, timezone }, plan)
+    return change(api, { isOn, backupTo, credentials, timezone }, plan)
   }),
   serve('DELETE /production', (api, _ask, { plan = false }) =>
     change(api, emptyProductionUpdate, plan),
@@ -39,11 +42,18 @@ async function change(
   isPlan: boolean,
 ): Promise<ProductionPlanJson> {
   const view = await api.backend.read('linearizable')
+  const { isOn, backupTo, credentials, timezone } = productionUpdate
+  const setsBackups = backupTo !== '' || timezone !== '' || credentials.length > 0
+  if (!isOn && setsBackups && isHeldBack(view, 'volume-defaults'))
+    throw refusal(
+      "backups without --production need the new version on all managers: finish 'tsswarm upgrade' first",
+      'failed-precondition',
+    )
   const plan = await api.backend.runPlan((forecaster) =>
     describeProduction(forecaster, view, productionUpdate, api.wallMs()),
   )
   if (isPlan) return plan
-  await probeProduction(api, view, productionUpdate)
+  if (isOn || setsBackups) await probeProduction(api, view, productionUpdate)
   await api.backend.write({ kind: 'productionUpdate', productionUpdate })
   return plan
 }

@@ -162,16 +162,25 @@ test.each(['', ':ro'])('a sent folder%s is read-only, so no write is lost', asyn
 })
 
 describe('a folder with data', () => {
-  test.each([
-    [1, ''],
-    [3, 'deploy: { placement: { constraints: [node.hostname == alpha] } }'],
-  ])('stays a bind mount if only this host of %d can run the service', async (nodes, more) => {
-    swarm = await StackSwarm.start({ nodes, files: { 'data/rows': 'x' } })
+  test('is refused if the service has its data in the folder of another checkout', async () => {
+    swarm = await StackSwarm.start({ nodes: 1 })
+    await swarm.deploy(fileOf('/home/ann/shop/data:/d'))
 
-    expect((await swarm.deploy(fileOf('./data:/d', more))).err).toContain(
-      './data is mounted from this host',
-    )
-    expect(mountsOf()).toMatchObject([{ source: swarm.pathOf('data'), bindCreateSource: false }])
+    const { err } = await swarm.deploy(fileOf('./data:/d'))
+
+    expect(err).toContain("'tsswarm volume import shop_dir.data NODE:/home/ann/shop/data'")
+    expect(mountsOf()).toMatchObject([{ type: 'bind', source: '/home/ann/shop/data' }])
+    await swarm.cli.run('service', 'update', '--detach', '--mount-rm', '/d', 'shop_web')
+    await swarm.deploy()
+    expect(mountsOf()).toMatchObject([{ type: 'volume', source: 'shop_dir.data' }])
+  })
+
+  test('becomes a volume even if only this host can run the service', async () => {
+    swarm = await StackSwarm.start({ nodes: 1, files: { 'data/.gitkeep': '' } })
+
+    await swarm.deploy(fileOf('./data:/d'))
+
+    expect(mountsOf()).toMatchObject([{ type: 'volume', source: 'shop_dir.data' }])
   })
 
   test('stays a bind mount after an upgrade, restarts nothing, and is not created again', async () => {

@@ -167,6 +167,7 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   // A service that mounts the whole project must not count as a second writer of its database.
   const isReadOnly = bind.isReadOnly || volume === undefined
   const inner = listInnerMounts(volumes, { ...bind, isReadOnly }, stack)
+  if (volume !== undefined && volume.status === undefined) checkUnbound(bind, volume, swarm)
   if (volume !== undefined) return { mounts: [toVolumeMount(volume, bind, stack), ...inner] }
   const covered = [...listTargets(bind.spec), ...inner.map((each) => textAt(each, 'Target'))]
   const hidden = new Set(covered.flatMap((each) => findSubpath(each, target) || []))
@@ -208,6 +209,18 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
     mounts: [...toFolderMounts(sent, place, isScratch), ...inner],
     files: toSentFiles(sent, place),
   }
+}
+
+/** The deployed folder may be the same one in another checkout, whose data a new volume would lack. */
+function checkUnbound(bind: Bind, { name }: FolderVolume, { deployed }: Swarm): void {
+  const before = listAt(findDeployedSpec(bind, deployed), ...MOUNTS).find(
+    (each) => textAt(each, 'Target') === bind.target,
+  )
+  if (textAt(before, 'Type') !== 'bind' || at(before, 'ReadOnly') === true) return
+  const folder = textAt(before, 'Source')
+  throw bind.refuse(
+    `would get a new volume, but the service has its data in ${folder} on its node: write that path, or move the data with 'tsswarm volume import ${name} NODE:${folder}'. To begin without it, first run 'tsswarm service update --mount-rm ${bind.target} ${textAt(bind.spec, 'Name')}'`,
+  )
 }
 
 function checkLarge(large: LargeSource, reason: string): void {

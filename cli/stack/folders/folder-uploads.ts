@@ -92,9 +92,7 @@ export async function uploadFolders(
       const result = await awaitOperation(given, { name, id })
       if (!flags.has('json')) world.print(result)
     } catch (cause) {
-      const reason = isCode(cause, 'not-found')
-        ? `${messageOf(cause)}: if the swarm is older than this command, upgrade it`
-        : messageOf(cause)
+      const reason = messageOf(cause)
       const code = cause instanceof SwarmError ? cause.code : 'unknown'
       throw new SwarmError(
         code,

@@ -17,12 +17,10 @@ import { defined } from '../../../lib/assert.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { readTar } from '../../../lib/io/tar.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
-import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import { removeVolume } from '../../../manager/volumes/removal.ts'
 import type { FromContainer } from '../../../proto/gen/container-streams.ts'
 import { type CliResult, runCli } from '../../../test/cli-world.ts'
-import { stateProduction } from '../../../test/production-swarm.ts'
 import { StackSwarm } from '../../../test/stack-swarm.ts'
 import { reportJobs } from '../../../test/volume-world.ts'
 import { nameOfVolume } from './folder-volumes.ts'
@@ -122,7 +120,6 @@ test.each<readonly [string, Files, string, number]>([
   ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
 ])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
   await start(files)
-  stateProduction(swarm, CLUSTER_VERSION)
 
   expect(await deploy({ web: mount })).toMatchObject({ code: 0 })
   expect([mountsOf(), uploads.length]).toEqual([[expected], count])
@@ -130,11 +127,6 @@ test.each<readonly [string, Files, string, number]>([
 })
 
 test.each<readonly [string, string, string, boolean]>([
-  ['old', './config:/config', 'config/app.yml', true],
-  ['old', './media:/x', 'media/a.png', true],
-  ['old', './data:/x', 'data/WiredTiger', false],
-  ['old preview', './uploads:/x', 'uploads/a.png', true],
-  ['old preview', './config:/config', 'config/app.db', false],
   ['preview', './config:/config', 'config/app.yml', true],
   ['preview', './content:/x', 'content/a.md', true],
   ['preview', './config:/config', 'config/app.db', false],
@@ -144,7 +136,6 @@ test.each<readonly [string, string, string, boolean]>([
   ['global', './config:/config', 'config/app.yml', true],
 ])('in the case "%s", %s with %s is sent: %s', async (kind, mount, file, isSent) => {
   await start({ [file]: 'x' })
-  stateProduction(swarm, kind.includes('old') ? 0 : CLUSTER_VERSION)
   const mode = kind === 'global' ? 'global' : 'replicated'
   const text = `services: { web: { image: x, volumes: ["${mount}"], deploy: { mode: ${mode} } } }`
   swarm.write({ 'compose.yaml': text })
@@ -454,7 +445,6 @@ test.each(['--stack=shop', '--label=com.docker.stack.namespace=shop'])(
       'data/seed.json': '{}',
       'compose.yaml': 'services: { web: { image: x, volumes: [./data:/x] } }',
     })
-    stateProduction(swarm, CLUSTER_VERSION)
     const token = await run(
       'token',
       'create',

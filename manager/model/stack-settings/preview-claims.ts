@@ -37,6 +37,11 @@ export class PreviewClaims {
     return !this.#own.has(claim) || this.#isTaken(claim)
   }
 
+  /** Returns whether the preview has the thing already, although another stack has it too. */
+  isShared(claim: string): boolean {
+    return this.#own.has(claim) && this.#isTaken(claim)
+  }
+
   /** Returns whether the mount reaches data of others, to which the preview does not write yet. */
   isForeign(mount: Mount): boolean {
     const { type, source } = mount

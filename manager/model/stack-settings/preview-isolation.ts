@@ -6,6 +6,7 @@
 import { sha256 } from '../../../lib/crypto.ts'
 import { CLOSED_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isRouteLabel, ROUTE_PORT_LABEL, TRAEFIK_LABEL } from '../../../lib/docker/route-labels.ts'
+import { refusal } from '../../../lib/errors.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import {
   type Annotations,
@@ -168,6 +169,7 @@ class Isolation {
     if (type !== 'volume' || source === '' || isExternal) return mount
     const place = findPlaceKey(mount)
     if (place !== undefined && this.#written.has(source) && this.#mustLeave(place)) {
+      this.#checkUnshared(place, `volume ${source}`, 'mark the volume as external')
       // A node may know the old name, and would apply its options again.
       const own = this.#newName('volume', `${stripStack(source, this.#stack)}-local`)
       this.notes.add(
@@ -178,6 +180,7 @@ class Isolation {
     const expanded = listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
     const name = expanded.find((each) => each.source === source)?.name ?? source
     if (!this.#needsOwn('volume', source, name)) return mount
+    this.#checkUnshared(`volume ${source}`, `volume ${source}`, 'mark the volume as external')
     const own = this.#newName('volume', source)
     this.notes.add(
       `the preview gets its own volume ${own} in place of ${source}: to share the data, mark the volume as external`,
@@ -196,6 +199,7 @@ class Isolation {
       if (!readOnly) this.notes.add(`the preview mounts ${source} read-only`)
       return { ...mount, readOnly: true }
     }
+    this.#checkUnshared(place, source, 'mount it read-only')
     const own = this.#newName('volume', `host${path.replace(/[^\w.]+/g, '-')}`)
     this.notes.add(
       `the preview gets the empty volume ${own} in place of the folder ${source}: to read that folder, mount it read-only`,
@@ -260,6 +264,15 @@ class Isolation {
       { ...spec, endpoint: { ...endpoint, ports } },
       choosePort(this.#view, spec),
     )
+  }
+
+  /** Nobody knows whose data it is, so the preview may neither go on with it nor lose it. */
+  #checkUnshared(claim: string, subject: string, wayToShare: string): void {
+    if (this.#claims.isShared(claim))
+      throw refusal(
+        `preview ${this.#stack} has its data in ${subject}, which is also in use outside of it: to go on sharing that data, ${wayToShare}. To begin with empty data, first run 'tsswarm stack rm ${this.#stack}'`,
+        'failed-precondition',
+      )
   }
 
   #needsOwn(kind: Kind, given: string, name: string): boolean {

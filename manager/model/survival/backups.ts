@@ -12,7 +12,7 @@ import { formatReach, type Outlook } from '../volumes/outlook.ts'
 import type { Finding, Weakness } from './finding.ts'
 import type { Survey } from './survey.ts'
 
-const SET_DESTINATION = 'tsswarm swarm update --production --backup-to REPOSITORY'
+const SET_DESTINATION = 'tsswarm swarm update --backup-to REPOSITORY'
 const PERIODS = new Map([
   [HOUR_MS, 'hourly'],
   [DAY_MS, 'daily'],

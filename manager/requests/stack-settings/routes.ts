@@ -31,7 +31,6 @@ import { Draft } from '../../store/draft.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { changeSpec, withDependents } from '../services.ts'
-import { requireLogins } from '../validate-routes.ts'
 
 const ROUTES_MAX = 100
 const ROUTES_BYTES_MAX = 64 * 1024
@@ -83,7 +82,6 @@ export function withRouteEdit(
     return settings.routes.some((old) => isEqual(old, unsigned)) ? unsigned : route
   })
   const parsed = added.map((route) => parseStackRoute(view, route))
-  if (parsed.some(({ logins }) => logins.length > 0)) requireLogins(view)
   const names = parsed.map(getRouteKey)
   const twice = names.find((name, at) => names.indexOf(name) !== at)
   if (twice !== undefined) throw refusal(`route ${twice} is given twice`)
