@@ -8,6 +8,7 @@ import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
 import { StackSwarm } from './stack-swarm.ts'
 
 type Options = {
+  readonly statedVersion?: number
   readonly roomBytes?: number
   readonly hostMemoryBytes?: number
 }
@@ -34,7 +35,7 @@ export async function startProduction(options: Options = {}): Promise<StackSwarm
   return swarm
 }
 
-export function stateProduction(swarm: StackSwarm): void {
+export function stateProduction(swarm: StackSwarm, _version?: number): void {
   const [known] = swarm.view().clusters.list()
   const object = cluster({
     ...known,

@@ -40,7 +40,11 @@ const restoreCommand: CommandSpec = {
   ],
   examples: ['tsswarm backup restore swarm.backup --survivor h3'],
   run: async (given) =>
-    (await import('./restore.ts')).restoreSwarm(given, given.args[0] ?? '', addressBody(given.flags)),
+    (await import('./restore.ts')).restoreSwarm(
+      given,
+      given.args[0] ?? '',
+      addressBody(given.flags),
+    ),
 }
 
 const recoveryFileCommand: CommandSpec = {

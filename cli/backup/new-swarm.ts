@@ -65,7 +65,9 @@ export function prepareInit(given: Invocation): () => Promise<void> {
       const prompt = new Prompt(withPromptOnStderr(world))
       await applyWish(session, await askForBackups(given, wish, prompt, session.progress))
     } catch (error) {
-      throw new Error(`${messageOf(error)}\nThe swarm is running. To set up its backups, ${SET_PLACE}.`)
+      throw new Error(
+        `${messageOf(error)}\nThe swarm is running. To set up its backups, ${SET_PLACE}.`,
+      )
     }
   }
 }

@@ -337,7 +337,9 @@ describe('backup restore, and its former spelling', () => {
       const password = Buffer.from(PASSWORD)
       const made = await create(password)
       const { blobs } = made.catalog
-      const good = isPlain ? Buffer.concat([await buffer(made.readStart(blobs)), await buffer(made.readBlobs(blobs))]) : await buffer(made.file)
+      const good = isPlain
+        ? Buffer.concat([await buffer(made.readStart(blobs)), await buffer(made.readBlobs(blobs))])
+        : await buffer(made.file)
       const changed = Buffer.concat([
         good.subarray(0, -1),
         Buffer.from([good.readUInt8(good.length - 1) ^ 1]),

@@ -9,7 +9,7 @@ import {
   START_AGAIN_FLAG,
   WAIT_FLAGS,
 } from '../command/volume-data.ts'
-import { type CommandSpec, type FlagSpec } from '../command.ts'
+import type { CommandSpec, FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
 import { newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 

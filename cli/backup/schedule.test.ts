@@ -149,7 +149,9 @@ describe('backup update', () => {
     expect(stored().scheduledWallMs).toBe(0)
     expect(findings()).toEqual([expect.stringMatching(/^warning: .* paused/)])
 
-    expect((await cli.run('backup', 'resume')).out).toContain('Next backup:     2023-11-14 22:13 UTC')
+    expect((await cli.run('backup', 'resume')).out).toContain(
+      'Next backup:     2023-11-14 22:13 UTC',
+    )
     expect(['', series]).not.toContain(stored().series)
   })
 

@@ -1,14 +1,22 @@
 /** Tests the flags of `swarm update` and `init` for mirrors and backups, with the real API. */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { getCluster } from '../../manager/ca/ca.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { getCluster } from '../../manager/model/cluster.ts'
 import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
+import { getProduction } from '../../manager/model/production.ts'
 import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
 import { node } from '../../test/build.ts'
-import { getProduction } from '../../manager/model/production.ts'
 import { type CliOptions, type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
 import { advanceBackup } from '../../test/stored-backups.ts'
 import { TokenWorld } from '../../test/token-world.ts'
@@ -160,7 +168,9 @@ test('an address without mirrors waits for the end of an upgrade', async () => {
   const object = { ...getCluster(world.backend.store.view()), clusterVersion: OLDEST_VERSION }
   world.backend.commit([{ kind: 'update', table: 'clusters', object }])
 
-  expect((await run('swarm update --backup-to /backups -y')).err).toContain("finish 'tsswarm upgrade'")
+  expect((await run('swarm update --backup-to /backups -y')).err).toContain(
+    "finish 'tsswarm upgrade'",
+  )
 })
 
 describe('init', () => {
@@ -183,20 +193,26 @@ describe('init', () => {
     [' --production', {}, true, ''],
     [' --production=false', {}, false, ''],
     [' --production=false --backup-to /backups', {}, false, '/backups'],
-  ])('init%s with %j has mirrors: %s, and backups in "%s"', async (flags, options, isOn, backupTo) => {
-    const { code, err } = await run(`init${flags}`, options)
+  ])(
+    'init%s with %j has mirrors: %s, and backups in "%s"',
+    async (flags, options, isOn, backupTo) => {
+      const { code, err } = await run(`init${flags}`, options)
 
-    expect(code, err).toBe(0)
-    expect(stored()).toMatchObject({ isOn, backupTo })
-    expect(err.includes("'tsswarm swarm update --backup-to")).toBe(backupTo === '')
-    expect(existsSync(file)).toBe(backupTo !== '')
-  })
+      expect(code, err).toBe(0)
+      expect(stored()).toMatchObject({ isOn, backupTo })
+      expect(err.includes("'tsswarm swarm update --backup-to")).toBe(backupTo === '')
+      expect(existsSync(file)).toBe(backupTo !== '')
+    },
+  )
 
   test('says what the host lacks, and so does doctor', async () => {
     const [known] = world.backend.store.view().nodes.list()
     const description = { ...known?.description, volumeSupport: emptyVolumeSupport }
-    world.backend.commit([{ kind: 'update', table: 'nodes', object: node({ ...known, description }) }])
-    const lacks = /no mirrors and checkpoints, because .* install qemu.*no backups, because .* lacks restic/s
+    world.backend.commit([
+      { kind: 'update', table: 'nodes', object: node({ ...known, description }) },
+    ])
+    const lacks =
+      /no mirrors and checkpoints, because .* install qemu.*no backups, because .* lacks restic/s
 
     expect(await run('init')).toMatchObject({ code: 0, err: expect.stringMatching(lacks) })
     expect((await run('doctor --json')).out).toMatch(lacks)
@@ -217,6 +233,9 @@ describe('init', () => {
 
     const { code, err } = await run('init --backup-to s3:s3.test/shop', { env })
 
-    expect([code, err]).toEqual([1, expect.stringMatching(/refused the S3 keys.*The swarm is running/s)])
+    expect([code, err]).toEqual([
+      1,
+      expect.stringMatching(/refused the S3 keys.*The swarm is running/s),
+    ])
   })
 })

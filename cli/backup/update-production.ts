@@ -9,14 +9,7 @@ import { Progress } from '../machine/progress.ts'
 import { Prompt, withPromptOnStderr } from '../prompt.ts'
 import { usageError } from '../usage-error.ts'
 import { findKeySource } from './keys.ts'
-import {
-  checkFile,
-  listPlanLines,
-  probe,
-  readWish,
-  secure,
-  toSettings,
-} from './production.ts'
+import { checkFile, listPlanLines, probe, readWish, secure, toSettings } from './production.ts'
 import { BACKUP_NAMES } from './production-flags.ts'
 import { getContextName, getSwarmId } from './recovery-file.ts'
 

@@ -122,12 +122,18 @@ export const initCommand: CommandSpec = {
       help: 'Recover from a permanent loss of quorum, with this node as the only manager',
     },
   ]),
-  examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10', 'tsswarm init --backup-to s3:s3.example.com/shop'],
+  examples: [
+    'tsswarm init',
+    'tsswarm init --advertise-addr 192.168.1.10',
+    'tsswarm init --backup-to s3:s3.example.com/shop',
+  ],
   run: async (given) => {
     const { flags, world, client } = given
     const isForced = flags.has('force-new-cluster')
     if (isForced) refuseSettings(flags)
-    const protect = isForced ? undefined : (await import('../backup/new-swarm.ts')).prepareInit(given)
+    const protect = isForced
+      ? undefined
+      : (await import('../backup/new-swarm.ts')).prepareInit(given)
     const nodeId = await client.post('/swarm/init', {
       body: {
         ...addressBody(flags),
@@ -196,7 +202,13 @@ function networkBody(flags: Flags): JsonObject {
 
 /** Throws if `--force-new-cluster` comes with a setting that the recovered swarm inherits. */
 function refuseSettings(flags: Flags): void {
-  const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, ...PRODUCTION_FLAGS, AVAILABILITY_FLAG, LISTEN_FLAG]
+  const refused = [
+    ...SETTING_FLAGS,
+    ...NETWORK_FLAGS,
+    ...PRODUCTION_FLAGS,
+    AVAILABILITY_FLAG,
+    LISTEN_FLAG,
+  ]
   for (const name of refused.map(({ flags: spelling }) => nameOfFlag(spelling)))
     if (flags.isGiven(name))
       throw usageError(
@@ -290,12 +302,17 @@ export const joinTokenCommand: CommandSpec = {
   },
 }
 
+const UPDATE_FLAGS: readonly FlagSpec[] = [
+  ...SETTING_FLAGS,
+  { flags: '--wait-for-volumes', help: 'Tasks always wait for their volumes; false is refused' },
+]
+
 const updateCommand: CommandSpec = {
   name: 'update',
   summary: "Update the swarm's settings",
   args: '',
   flags: [
-    ...SETTING_FLAGS,
+    ...UPDATE_FLAGS,
     ...[
       ...PRODUCTION_FLAGS,
       { flags: '--plan', help: 'Only print what these flags would do' },
@@ -310,7 +327,7 @@ const updateCommand: CommandSpec = {
   ],
   run: async (given) => {
     const { flags, world, client } = given
-    const setting = SETTING_FLAGS.map((flag) => nameOfFlag(flag.flags)).find(flags.isGiven)
+    const setting = UPDATE_FLAGS.map((flag) => nameOfFlag(flag.flags)).find(flags.isGiven)
     const protection = PRODUCTION_NAMES.find(flags.isGiven)
     if (protection !== undefined) {
       if (setting !== undefined)
@@ -318,9 +335,12 @@ const updateCommand: CommandSpec = {
       return (await import('../backup/update-production.ts')).updateProduction(given)
     }
     const stray = ['plan', 'yes'].find(flags.isGiven)
-    if (stray !== undefined) throw usageError(`--${stray} can only be used with --production or --backup-to`)
+    if (stray !== undefined)
+      throw usageError(`--${stray} can only be used with --production or --backup-to`)
     if (setting === undefined) throw usageError('no setting was given')
-    await updateSwarm(client, { edit: (spec) => withSettings(spec, flags), rotate: undefined })
+    const waits = compact({ WaitForVolumes: flags.choice('wait-for-volumes') })
+    const edit = (spec: JsonObject): JsonObject => ({ ...withSettings(spec, flags), ...waits })
+    await updateSwarm(client, { edit, rotate: undefined })
     if (flags.has('json')) world.print('{}')
     else {
       world.print('Swarm updated.')

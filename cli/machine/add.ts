@@ -98,7 +98,8 @@ export async function addMachines(given: Invocation): Promise<void> {
     const job = { world, progress, context, labels, spec, isManagerWanted: flags.has('manager') }
     await formSwarm(hosts, newcomers, login, job)
     await reportEncryption(login ?? first.login, newcomers, progress)
-    if (backups) await applyWish({ client: newAsker(login ?? first.login), world, progress }, backups)
+    if (backups)
+      await applyWish({ client: newAsker(login ?? first.login), world, progress }, backups)
     const all = await listNodes(login ?? first.login)
     printMachines(world, flags, findContext(world.env, context.name) ?? context, all)
   } finally {

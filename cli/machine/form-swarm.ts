@@ -25,7 +25,7 @@ type Job = {
   readonly isManagerWanted: boolean
   readonly labels: JsonObject
   /** The settings of a new swarm. */
-  readonly spec: JsonObject
+  readonly spec: JsonObject | undefined
 }
 
 export function isEncrypting(swarm: Json): boolean {

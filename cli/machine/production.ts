@@ -26,7 +26,11 @@ export async function checkSwarm({ wish, keys }: Backups, manager: Login): Promi
   checkFile(wish, getSwarmId(await callDaemon(manager, 'GET', '/info')), Settings !== undefined)
 }
 
-export async function probeHosts({ wish, keys }: Backups, logins: readonly Login[], progress: Progress): Promise<void> {
+export async function probeHosts(
+  { wish, keys }: Backups,
+  logins: readonly Login[],
+  progress: Progress,
+): Promise<void> {
   const { backupTo } = wish
   if (backupTo === undefined) return
   const test = (login: Login): Promise<void> =>

@@ -5,11 +5,7 @@ import { judgeServices } from '../../manager/model/survival/survival.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
-import {
-  emptyProduction,
-  emptyProductionUpdate,
-  emptyVolumeProduction,
-} from '../../proto/gen/production.ts'
+import { emptyProductionUpdate, emptyVolumeProduction } from '../../proto/gen/production.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import {
   emptyNetworkAttachment,

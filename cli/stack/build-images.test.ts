@@ -8,7 +8,6 @@ import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { newDenial } from '../../engine/images/registry/refusal.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { cluster, node } from '../../test/build.ts'
 import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
 import { newNodeImage } from '../../test/images.ts'
 

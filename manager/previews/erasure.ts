@@ -77,5 +77,7 @@ function listHolders(
     return isNodeUp(view, node.id) ? mayHaveVolume(node, name) : findNodeVolume(node, name)
   })
   const users = tasks.filter((task) => listVolumeMounts(task).some((mount) => mount.name === name))
-  return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter((id) => view.nodes.get(id) !== undefined)
+  return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter(
+    (id) => view.nodes.get(id) !== undefined,
+  )
 }

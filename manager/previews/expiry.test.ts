@@ -391,7 +391,6 @@ test('a huge number of volumes is refused before their names are listed', () => 
   expect(() => new Swarm().deploy(wanted)).toThrow('at most 2000 volumes')
 })
 
-
 test.each<[string, (swarm: Swarm) => unknown]>([
   ['keep', (swarm) => swarm.change('keep')],
   ['a restore', (swarm) => swarm.raiseEpoch()],

@@ -27,6 +27,12 @@ export const PRODUCTION = {
     summary: 'The production settings of the swarm',
     reply: ProductionJson,
   },
+  'GET /safeguards': {
+    id: 'inspectSafeguards',
+    permission: 'authenticated',
+    summary: 'Always true',
+    reply: object({ Enabled: flag }),
+  },
   'POST /production': {
     id: 'enableProduction',
     permission: 'admin',
@@ -47,7 +53,8 @@ export const PRODUCTION = {
   'DELETE /production': {
     id: 'disableProduction',
     permission: 'admin',
-    summary: 'Turns mirrors and checkpoints off. Volumes keep their mirrors, and the backups go on.',
+    summary:
+      'Turns mirrors and checkpoints off. Volumes keep their mirrors, and the backups go on.',
     query,
     reply: ProductionPlanJson,
     refusesUnknownParameters: true,

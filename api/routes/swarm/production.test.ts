@@ -21,9 +21,7 @@ test('a plan names each volume and changes nothing, and no file has to repeat it
 
   expect(swarm.view().index).toBe(index)
   expect(plan).toMatchObject({
-    Changes: expect.arrayContaining([
-      'volume shop_data gets a mirror of 1GiB and hourly backups',
-    ]),
+    Changes: expect.arrayContaining(['volume shop_data gets a mirror of 1GiB and hourly backups']),
   })
   await swarm.postAsDocker('/tsswarm/v1/production', BODY)
   expect((await swarm.deploy(FILE)).err).not.toContain('keeps the settings')

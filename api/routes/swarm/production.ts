@@ -2,11 +2,12 @@
  * Shows and changes the production settings (docs/production.md). Only administrators may change
  * them, because their destination receives every secret.
  */
-import { checkUnscoped } from '../../../manager/model/access/access.ts'
-import { listLacks } from '../../../manager/model/survival/lacks.ts'
-import { isHeldBack } from '../../../manager/model/cluster-version.ts'
+
 import { refusal } from '../../../lib/errors.ts'
+import { checkUnscoped } from '../../../manager/model/access/access.ts'
+import { isHeldBack } from '../../../manager/model/cluster-version.ts'
 import { getProduction } from '../../../manager/model/production.ts'
+import { listLacks } from '../../../manager/model/survival/lacks.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import type { ProductionPlanJson } from '../../../rules/api/production.ts'
 import { probeProduction } from '../../backup/destination.ts'
@@ -27,7 +28,12 @@ export const productionRoutes: readonly Route[] = [
     }
   }),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
-    const { Enabled: isOn = true, BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
+    const {
+      Enabled: isOn = true,
+      BackupTo: backupTo = '',
+      Credentials = '',
+      Timezone: timezone = '',
+    } = body
     const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))
     return change(api, { isOn, backupTo, credentials, timezone }, plan)
   }),

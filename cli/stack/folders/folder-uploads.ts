@@ -2,7 +2,7 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
-import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import { listFolder } from '../../../lib/io/folder-listing.ts'
 import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
