@@ -58,7 +58,7 @@ export async function run(args: readonly string[]): Promise<void> {
   const loads = values.saturate === undefined ? undefined : parseLoads(values.saturate)
   const steps = values.floating ? FLOATING_STEPS : values.production ? PRODUCTION_STEPS : STEPS
   const known = Object.keys(steps).filter(
-    (name) => !values.released || !['upgrade', 'mirror'].includes(name),
+    (name) => !values.released || name !== 'upgrade',
   )
   const names =
     values.steps?.split(',') ?? known.filter((name) => !values.production || name !== 'upgrade')

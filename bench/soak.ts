@@ -15,7 +15,7 @@ import { type Host, mustTsswarm, sleep, usesContainers } from '../deploy/quickst
 import { findContainerdPid } from '../node/keeper/containerd.ts'
 import { openHostPaths } from '../node/keeper/host-paths.ts'
 import { findKeeperPid } from '../node/keeper/launch.ts'
-import { type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
+import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
 import { untilCopied } from '../test/e2e/database.ts'
 import { residentMb } from './cluster/processes.ts'
 import { formatNumber, formatTable, medianOf } from './report.ts'
@@ -100,7 +100,7 @@ async function deployAndRemove(cluster: Cluster, name: string): Promise<void> {
         ...COMMON,
         ports: ['8080:80'],
         secrets: ['word'],
-        deploy: { replicas: 3 },
+        deploy: { replicas: 3, ...BRIEF_WATCH },
         'x-tsswarm': { routes: [`${name}.test:80,http=only`] },
       },
     },

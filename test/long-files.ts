@@ -20,7 +20,6 @@ const SECONDS = {
   'failed-deployments': 110,
   'failing-sites': 310,
   'first-deployment': 130,
-  'floating-versions': 60,
   folders: 150,
   'follow-tag': 50,
   forward: 120,

@@ -43,7 +43,8 @@ export async function images(cluster: Cluster): Promise<void> {
     await build('two', 'base', RELEASE_BYTES),
   ]
   await build('gone', IMAGE, MIB)
-  await run('service', 'create', ...DETACHED, '--name', 'app', 'one', 'sleep', '9999')
+  const brief = ['--update-monitor', '1s', '--rollback-monitor', '1s']
+  await run('service', 'create', ...DETACHED, ...brief, '--name', 'app', 'one', 'sleep', '9999')
   await run('service', 'create', ...DETACHED, '--name', 'gone', 'gone', 'sleep', '9999')
   await untilBackedUp(cluster)
 

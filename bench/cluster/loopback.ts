@@ -83,6 +83,7 @@ export async function form(state: State): Promise<void> {
   const [first, ...others] = state.hosts
   if (first === undefined) return
   await mustTsswarm(first, 'init')
+  await mustTsswarm(first, 'swarm', 'update', '--production=false', '--yes')
   const at = first.flags[first.flags.indexOf('--advertise-addr') + 1] ?? ''
   for (const [index, host] of others.entries()) {
     const role = index + 1 < state.managers ? 'manager' : 'worker'

@@ -104,7 +104,7 @@ export class ProductionSite extends Site {
     await Promise.all(NODES.map((name) => hosts.powerOn(name)))
     await this.meetHosts()
     await this.#type(
-      `tsswarm machine add --archive '${archive}' --restore ~/.local/share/tsswarm/recovery/* ${NODES.join(' ')}`,
+      `tsswarm machine restore --archive '${archive}' ~/.local/share/tsswarm/recovery/* ${NODES.join(' ')}`,
     )
     await this.untilProtected()
   }

@@ -52,6 +52,8 @@ export class Site {
       `tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')}`,
     )
     if (status !== 0) throw new Error(output)
+    // The Compose file gives the volumes their copies.
+    await this.run('tsswarm swarm update --production=false --yes')
     await this.loadImages()
     await this.run(`for name in db backup; do echo throwaway | tsswarm secret create \${name}_password -; done
       tsswarm notify add monitor http://${uplinkAddressOf(NET)}:${WEBHOOK_PORT}`)

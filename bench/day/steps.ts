@@ -67,7 +67,7 @@ async function deploy(day: Day): Promise<void> {
   checkRows(day, tallies)
 }
 
-/** The last release has only standbys. Without this step, the later ones measure those. */
+/** The Compose file asks for standbys. Without this step, the later ones measure those. */
 async function mirror(day: Day): Promise<void> {
   const { site, measure } = day
   const tallies = await measure('change to mirrors', async () => {

@@ -96,8 +96,7 @@ export class LargeSwarm {
     const line = await this.#getLine(growth)
     const body = withStackLabels(growth.grow(size))
     let reading = await this.#meter.measure(operation, name, { line, body, token: this.#token })
-    // Without the safeguards, an administrator has no limit for ports.
-    if (reading.status === 403 && !reading.text.includes('may not publish'))
+    if (reading.status === 403)
       reading = await this.#meter.measure(operation, name, { line, body })
     const isStored = reading.status < 400 && !line.includes('plan')
     if (isStored && readsAll && /services|stacks/.test(operation)) {

@@ -38,7 +38,7 @@ beforeAll(async () => {
   )
   guide = new Guide(PAGE, cluster, { CURL_HOME: folder })
   await tsswarm('tag', IMAGE, 'busybox')
-  await tsswarm('route', 'settings', ...pebble.flags)
+  await tsswarm('route', 'update', ...pebble.flags)
 })
 
 afterAll(() => {
@@ -136,13 +136,13 @@ test('another authority needs a binding, issues a wildcard, and renews without c
     externalAccountBindingRequired: true,
     externalAccountMACKeys: { kid: EAB_KEY },
   })
-  await tsswarm('service', 'update', '--route-add', '*.apps.example.com', 'site_web')
-  await tsswarm('route', 'settings', ...pebble.flags, '--acme-dns-hook', dns.hook)
+  await tsswarm('service', 'update', '--detach', '--route-add', '*.apps.example.com', 'site_web')
+  await tsswarm('route', 'update', ...pebble.flags, '--acme-dns-hook', dns.hook)
   await expect.poll(() => tsswarm('route', 'ls', '--json'), SLOW).toContain('could not register')
 
   const keyFile = join(guide.folder, 'eab.key')
   writeFileSync(keyFile, EAB_KEY)
-  await tsswarm('route', 'settings', '--acme-eab-id', 'kid', '--acme-eab-key', keyFile)
+  await tsswarm('route', 'update', '--acme-eab-id', 'kid', '--acme-eab-key', keyFile)
   await untilServed([...NAMES, 'ada.apps.example.com'])
   expect(readFileSync(`${dns.hook}.log`, 'utf8')).toMatch(
     /^present (_acme-challenge.apps.example.com.)\ncleanup \1\n/,

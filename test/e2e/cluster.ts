@@ -31,6 +31,12 @@ const CONVERGE_MS = 60_000
 const LOG_END_CHARACTERS = 1_500
 const ATTEMPTS_MAX = 10
 
+/** These Compose settings under `deploy` shorten the watch of a change and of its rollback. */
+export const BRIEF_WATCH: Json = {
+  update_config: { monitor: '1s' },
+  rollback_config: { monitor: '1s' },
+}
+
 type Json = Readonly<Record<string, unknown>>
 
 /** The properties of a task that the tests check. */
@@ -142,11 +148,21 @@ export class Cluster {
   }
 
   /** Changes the service's spec. `change` receives the current spec and returns the new one. */
-  async updateService(host: Host, name: string, change: (spec: Json) => Json): Promise<void> {
+  updateService(host: Host, name: string, change: (spec: Json) => Json): Promise<void> {
+    return inSequence(async () => {
     const service = asJson(await this.call(host, 'GET', `/services/${name}`))
     const version = asJson(service['Version'])['Index']
     const path = `/services/${name}/update?version=${String(version)}`
     await this.call(host, 'POST', path, change(asJson(service['Spec'])))
+  })
+  }
+
+  /** Returns the verdict on each revision of a service or a stack, newest first. */
+  async listVerdicts(host: Host, kind: 'services' | 'stacks', name: string): Promise<readonly Json[]> {
+    const history = asList(await this.call(host, 'GET', `/tsswarm/v1/${kind}/${name}/history`))
+    return history
+      .toSorted((a, b) => Number(b['Revision']) - Number(a['Revision']))
+      .map((revision) => asJson(revision['Verification']))
   }
 
   scale(host: Host, name: string, replicas: number): Promise<void> {
@@ -369,8 +385,8 @@ export function serviceSpec(options: ServiceOptions): Json {
 export type ClusterOptions = Size & {
   readonly strangers?: number
   /**
-   * The path of the `tsswarm` executable for all hosts, for example an older version. Defaults to
-   * the one in this source tree.
+   * The path of the `tsswarm` executable for all hosts, for example the released one. Defaults
+   * to the one in this source tree.
    */
   readonly program?: string
   /**
@@ -379,6 +395,11 @@ export type ClusterOptions = Size & {
    */
   readonly runtime?: 'containerd' | 'process'
   readonly flags?: readonly string[]
+  /**
+   * Keeps the mirrors and checkpoints that a new swarm gives its volumes. They are slow, so other
+   * clusters turn them off.
+   */
+  readonly isProduction?: boolean
   /** Called for each host before its daemon starts. */
   readonly prepare?: (host: Host) => Promise<void>
 }
@@ -392,7 +413,7 @@ export type ClusterOptions = Size & {
  */
 export async function openCluster(
   number: number,
-  { strangers = 0, runtime = 'containerd', program, flags = [], prepare, ...size }: ClusterOptions,
+  { strangers = 0, runtime = 'containerd', isProduction = false, program, flags = [], prepare, ...size }: ClusterOptions,
 ): Promise<Cluster> {
   const place: QuickstartLocation = {
     folder: `/var/tmp/tsswarm-cluster-${number}`,
@@ -410,6 +431,8 @@ export async function openCluster(
     await Promise.all(cluster.hosts.map((host) => cluster.start(host, program)))
     const members = cluster.hosts.slice(0, size.hosts - strangers)
     await form(cluster, members, size.managers)
+    if (!isProduction && members.length > 0)
+      await cluster.insist(cluster.host(1), 'DELETE', '/tsswarm/v1/production')
     return cluster
   } catch (error) {
     // If cluster setup fails, any daemons that did start are stopped, so that they do not interfere
@@ -469,7 +492,7 @@ async function form(cluster: Cluster, members: readonly Host[], managers: number
 
 /**
  * Runs a read-modify-write `update`, and retries it after a version conflict. Conflicts occur even
- * with a single client, because the managers also update the node and swarm objects.
+ * with a single client, because the managers also update services, nodes and the swarm.
  */
 export async function inSequence(update: () => Promise<void>): Promise<void> {
   for (let attempt = 1; ; attempt++) {

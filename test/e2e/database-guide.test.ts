@@ -108,7 +108,7 @@ test('a restore of the swarm from before the failover keeps the newer rows', asy
   await cluster.start(host)
 
   const survivors = ['--survivor', 'h1', '--survivor', 'h3']
-  await run('init', '--restore', join(guide.folder, 'swarm.backup'), ...survivors, '--yes')
+  await run('backup', 'restore', join(guide.folder, 'swarm.backup'), ...survivors, '--yes')
 
   // Already the first answer must have all rows.
   expect(await vi.waitFor(() => query('select * from orders'), SLOW)).toBe('tea\nmilk\ncake\n')
@@ -125,7 +125,7 @@ test('When a standby is better', async ({ task }) => {
 })
 
 test('a restore over a dead home keeps the standby, which has the rows since the backup', async () => {
-  await run('volume', 'set', 'shop_data', '--max-loss', '0')
+  await run('volume', 'update', 'shop_data', '--max-loss', '0')
 
   cluster.cutPower(cluster.host(3))
   await untilVolume(cluster, 'shop_data', 'to miss its home', ({ State }) => State === 'home-down')

@@ -9,7 +9,7 @@ import { promisify } from 'node:util'
 import { type Host, isRunning, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
-import { asJson, asList, type Cluster } from './cluster.ts'
+import { BRIEF_WATCH, asJson, asList, type Cluster } from './cluster.ts'
 import {
   POSTGRES_DATA,
   POSTGRES_IMAGE,
@@ -103,6 +103,7 @@ export class Database {
       },
       ports: [`${this.#port}:5432`],
       volumes: [`data:${POSTGRES_DATA}`, ...(wal ? ['wal:/wal'] : [])],
+      deploy: BRIEF_WATCH,
     }
     const file = join(this.#cluster.state.place.folder, `${this.stack}.yaml`)
     const data = settings === undefined ? {} : { 'x-tsswarm': settings }

@@ -198,7 +198,7 @@ test('a former only manager stops leading when it is reconnected to its restored
   for (const name of ['raft', 'identity'])
     rmSync(join(spare.stateDirectory, name), { recursive: true })
   await cluster.start(spare)
-  await run(spare, 'init', '--restore', file, '--survivor', '*', '--yes')
+  await run(spare, 'backup', 'restore', file, '--survivor', '*', '--yes')
 
   await run(survivor, 'swarm', 'reconnect', spare.address)
 

@@ -147,7 +147,7 @@ test.concurrent('a daemon that restarts while disconnected stops it without a ma
 
   cluster.setLink(host, false)
   await cluster.end(host, 'SIGKILL')
-  // Older releases leave no leases, so the keeper does not stop the task meanwhile.
+  // Without its leases, the keeper does not stop the task meanwhile.
   new FenceFiles(openHostPaths(host.stateDirectory).runDirectory).writeLeases([])
   // The daemon must be down for longer than the task's limit.
   await sleep(STOP_AFTER_MS + 1_000)

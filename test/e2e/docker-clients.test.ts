@@ -102,6 +102,10 @@ describe('docker stack deploy', () => {
     const found = new Map<string, string>()
     for (const [name, count] of Object.entries(TASKS)) {
       const tasks = await cluster.untilRunning(manager, `shop_${name}`, count)
+      // The verdict is stored in the service, so it changes the version.
+      await expect
+        .poll(async () => (await cluster.listVerdicts(manager, 'services', `shop_${name}`))[0])
+        .toMatchObject({ State: 'passed' })
       found.set(`tasks ${name}`, String(tasks.map(({ id }) => id).sort()))
     }
     return new Map([...(await listObjects()), ...found])

@@ -1,5 +1,5 @@
 /**
- * Watches four sites on real routers: one is deployed with errors, one has the wrong port, a scanner
+ * Watches four sites on real routers: one fails after an update, one has the wrong port, a scanner
  * visits one, and one is idle. Then the leader dies, and at last the quorum. The tests build on each
  * other.
  */
@@ -15,7 +15,7 @@ const SLOW = { timeout: 120_000, interval: 250 }
 const SERVER = `
 mkdir /www/cgi-bin && cd /www/cgi-bin && cat > page <<'END'
 #!/bin/sh
-[ "$VERSION" = bad ] && echo 'no such column @everyone' >&2 && printf 'Status: 500 Failed\\r\\n'
+[ -e /tmp/broken ] && echo 'no such column @everyone' >&2 && printf 'Status: 500 Failed\\r\\n'
 printf 'Content-Type: text/plain\\r\\n\\r\\n'
 END
 chmod +x page && exec httpd -f -p 80 -h /www`
@@ -75,7 +75,9 @@ test('errors and a wrong port give one message each, and a scanner and silence g
     for (const host of ['shop.test', 'port.test']) visit(host, '/cgi-bin/page')
     for (const host of ['scanned.test', 'unknown.test']) visit(host, '/wp-login.php')
   }, 500)
+  // The errors begin after the watch, because the managers would roll them back before.
   await run('service update --env-add VERSION=bad shop')
+  await run('task exec shop.1 touch /tmp/broken')
 
   await expect.poll(() => listAboutSites('/plain'), SLOW).toHaveLength(2)
   await expect.poll(() => listAboutSites(), SLOW).toHaveLength(2)

@@ -60,7 +60,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
     writeFileSync(join(hosts.folder, 'browser'), BROWSER, { mode: 0o755 })
     writeOfficialNginxImage(image)
     writePostgresImage(join(hosts.folder, 'postgres.tar'))
-    await run(`tsswarm route settings ${pebble.flags.join(' ')}
+    await run(`tsswarm route update ${pebble.flags.join(' ')}
       for image in ${image} ${hosts.folder}/postgres.tar; do tsswarm load --input $image; done`)
   })
 

@@ -8,11 +8,11 @@ import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { isRunning, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
-import { asJson, asList, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { BRIEF_WATCH, asJson, asList, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
 import { POSTGRES_DATA, POSTGRES_IMAGE, postgresProgram } from './postgres-image.ts'
 
-const QUICK = 'stop_grace_period: 1s, deploy: { update_config: { monitor: 1s } }'
+const QUICK = `stop_grace_period: 1s, deploy: ${JSON.stringify(BRIEF_WATCH)}`
 const SLOW = { timeout: 180_000, interval: 1_000 }
 
 let cluster: Cluster

@@ -105,7 +105,6 @@ test('a good push is deployed, and a broken one is rolled back and reported once
   await once(webhook.listen(0, outside), 'listening')
   const URL = `http://${outside}:${asJson(webhook.address())['port']}/`
   await cluster.call(cluster.host(1), 'POST', '/tsswarm/v1/destinations', { Name: 'hook', URL })
-  // The failure action stays at its default, which pauses other updates.
   await run('service update -d --follow-interval 5s --update-monitor 2s --rollback-monitor 1s web')
 
   const good = await push('web:prod', 'good')
@@ -120,7 +119,7 @@ test('a good push is deployed, and a broken one is rolled back and reported once
   expect(await read('/services/web')).toMatchObject({
     Following: { Failed: [{ Version: broken }] },
   })
-  expect(await tsswarm(cluster.host(1), ['service', 'follow', '--check', 'web'])).toMatchObject({
+  expect(await tsswarm(cluster.host(1), ['service', 'follow', 'run', 'web'])).toMatchObject({
     exitCode: 1,
     stderr: expect.stringMatching(/is not tried again: .*non-zero exit \(3\)/),
   })
@@ -152,7 +151,7 @@ test('a manual rollback pauses, and only a retry brings the image back', async (
 test('a range moves to its highest version, and the Compose file does not take it back', async () => {
   await push('api:2.0.0', '2.0.0')
   const newest = await push('api:1.10.0', '1.10.0')
-  await run('service follow --check --detach shop_api')
+  await run('service follow run --detach shop_api')
   await expect.poll(() => getImage('shop_api'), PATIENCE).toBe(newest)
 
   const file = join(guide.folder, 'compose.yaml')

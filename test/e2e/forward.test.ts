@@ -16,7 +16,6 @@ import { mustTsswarm, sleep, TSSWARM, tsswarm } from '../../deploy/quickstart/cl
 import * as images from '../../deploy/quickstart/image.ts'
 import { readText } from '../../lib/io/read-text.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
-import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { describePostgresImage, postgresProgram } from './postgres-image.ts'
 import { type SshServer, startSshServer } from './ssh-server.ts'
@@ -89,7 +88,8 @@ beforeAll(async () => {
   writeBareImage(inFolder('bare.tar'))
   await admin('image', 'load', '--input', inFolder('bare.tar'))
   await admin('node', 'update', '--availability', 'pause', 'h1')
-  await admin('service', 'create', '--name', 'db', '--mount', 'source=data,target=/data', 'bare:1')
+  const settings = ['--mount', 'source=data,target=/data', '--update-monitor', '1s']
+  await admin('service', 'create', '--name', 'db', ...settings, 'bare:1')
   await admin('node', 'update', '--availability', 'active', 'h1')
   const servers = `nc -ll -p 1 -e wc -c & nc -ll -p 2 -e dd if=/dev/zero bs=1M count=1024 status=none`
   await admin('service', 'create', '--name', 'pipes', ...ON_WORKER, IMAGE, 'sh', '-c', servers)
@@ -280,16 +280,8 @@ test("the ports of a task's host stay out of reach", async () => {
   )
 })
 
-test('a killed daemon leaves no worker, and a released one is named as older', async () => {
+test('a killed daemon leaves no worker', async () => {
   const workers = listWorkers().length
   await cluster.end(cluster.host(2), 'SIGKILL')
   await expect.poll(() => listWorkers().length).toBeLessThan(workers)
-
-  await cluster.start(cluster.host(2), makeReleasedTree('2745ba0'))
-
-  await expect
-    .poll(
-      async () => (await tsswarm(cluster.host(1), ['service', 'forward', 'pipes', '0:1'])).stderr,
-    )
-    .toContain('on h2: the node runs an older version')
 })

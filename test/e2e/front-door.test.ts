@@ -182,7 +182,7 @@ test('one router takes the floating address, and doctor reports a hook that fail
 
   await run(
     'route',
-    'settings',
+    'update',
     '--node-label',
     'edge',
     '--floating-address',

@@ -11,7 +11,7 @@ import { type Host, isRunning, mustTsswarm, tsswarm } from '../../deploy/quickst
 import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
 import type { TimelineJson } from '../../rules/api/timeline.ts'
-import { asJson, type Cluster, openCluster } from './cluster.ts'
+import { BRIEF_WATCH, asJson, type Cluster, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
 import { POSTGRES_DATA, POSTGRES_IMAGE } from './postgres-image.ts'
 import { SQLITE } from './sqlite.ts'
@@ -46,7 +46,7 @@ const anyHost = (): Host => defined(cluster.hosts.find(isRunning), 'a host is up
 const run = (line: string): Promise<string> => mustTsswarm(anyHost(), ...line.split(' '))
 
 async function deploy(version: number, migration: string): Promise<void> {
-  const quick = { update_config: { monitor: '1s' }, restart_policy: { delay: '1s' } }
+  const quick = { ...BRIEF_WATCH, restart_policy: { delay: '1s' } }
   const common = { image: POSTGRES_IMAGE, stop_grace_period: '5s', deploy: quick }
   const files = ['lite:/lite', 'uploads:/uploads']
   const quote = (script: string): string => script.replaceAll('$', '$$$$')

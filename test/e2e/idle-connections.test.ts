@@ -9,7 +9,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { TestAuthority } from '../client-certificate.ts'
-import { type Cluster, listConfigs, openCluster, placesOf, Writer } from './cluster.ts'
+import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { IMAGE, type Cluster, listConfigs, openCluster, placesOf, Writer } from './cluster.ts'
 import { formatIdleCommand } from './idle-sockets.ts'
 import { firstLine, inNamespace } from './namespaces.ts'
 import { waitFor } from './waits.ts'
@@ -37,7 +38,8 @@ beforeAll(async () => {
   ])
   const flags = ['--api', 'tcp://0.0.0.0:2376', ...tls]
   cluster = await openCluster(45, { hosts: 3, managers: 3, flags })
-  await cluster.createService(cluster.host(1), { name: 'idle', replicas: 1 })
+  const create = `service create --detach --name idle --reach swarm-ports ${IMAGE}`
+  await mustTsswarm(cluster.host(1), ...create.split(' '))
   await cluster.untilRunning(cluster.host(1), 'idle', 1)
 })
 

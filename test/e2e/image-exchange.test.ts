@@ -90,7 +90,7 @@ function newImage(name: string): BuiltImage {
   return buildImage({
     name,
     layers: [busyboxLayer(), [imageFile('noise', randomBytes(3e6))]],
-    config: { Cmd: ['sleep', '1000'] },
+    config: { Cmd: ['httpd', '-f'] },
   })
 }
 
@@ -342,7 +342,8 @@ test('an update with expired credentials leaves a task with a host port running'
   await docker(first, 'login', '-u', user, '-p', password, registry)
   const port = ['--publish', 'published=8300,target=80,mode=host']
   const place = ['--constraint', 'node.hostname==h2', '--update-order', 'start-first']
-  await create('night', `${registry}/night:1`, '--with-registry-auth', ...port, ...place)
+  const flags = ['--with-registry-auth', '--update-failure-action', 'pause', ...port, ...place]
+  await create('night', `${registry}/night:1`, ...flags)
   const [old] = await cluster.untilRunning(first, 'night', 1)
   const update = (...args: readonly string[]): Promise<string> =>
     docker(first, 'service', 'update', '-d', '--image', `${registry}/night:2`, ...args, 'night')

@@ -15,7 +15,7 @@ import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { TOKEN_PREFIX } from '../../lib/api-token.ts'
 import { launchBrowser, openLink } from '../browser.ts'
 import { fillLoginForm, type OidcProvider, startOidcProvider } from '../oidc-provider.ts'
-import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { Guide } from './guide.ts'
 import { writeOauth2ProxyImage } from './oauth2-proxy.ts'
 
@@ -74,7 +74,8 @@ beforeAll(async () => {
   const uplink = uplinkAddressOf(cluster.state.place.net)
   await once(site.listen(SITE_PORT, uplink), 'listening')
   relay = ['nc', '-ll', '-p', '80', '-e', 'nc', uplink, String(SITE_PORT)]
-  await run('service', 'create', '--name', 'wiki', '--stop-grace-period', '1s', IMAGE, ...relay)
+  const quick = ['--stop-grace-period', '1s', '--update-monitor', '1s']
+  await run('service', 'create', '--name', 'wiki', ...quick, IMAGE, ...relay)
   const variables = { ISSUER: provider.issuer, CLIENT_ID: client.id, CLIENT_SECRET: client.secret }
   guide = new Guide(GUIDE, cluster, { ...variables, SITES, PREVIEWS })
   browser = await launchBrowser(
@@ -197,10 +198,10 @@ test('Protect all previews', async ({ task }) => {
   const [token = ''] = new RegExp(`${TOKEN_PREFIX}\\S+`).exec(await guide.follow(task.name)) ?? []
   const host = `shop-pr-1.${PREVIEWS}`
   const file = join(guide.folder, 'compose.json')
-  const routes = [`${host}:80`]
-  const web = { image: IMAGE, command: relay, ports: ['80'], 'x-tsswarm': { routes } }
+  const web = { image: IMAGE, command: relay, ports: ['80'], deploy: BRIEF_WATCH }
   writeFileSync(file, JSON.stringify({ services: { web } }))
-  const deploy = ['stack', 'deploy', '-c', file, '--expires', '1h', 'shop-pr-1']
+  const route = ['--route', `web=${host}:80`]
+  const deploy = ['stack', 'deploy', '-c', file, '--expires', '1h', ...route, 'shop-pr-1']
 
   const { exitCode, stdout, stderr } = await tsswarm(cluster.host(1), deploy, {
     TSSWARM_TOKEN: token,

@@ -19,7 +19,7 @@ services:
       - echo "login with $$DB $$PLAIN"; [ -n "$$MODE" ] || { echo MODE is not set; exit 3; }; seq 9000; exec sleep 1000
     environment: [DB=$PIN, PLAIN=hunter2-plain, PREVIEW=shop-pr-7, ${environment}]
     stop_grace_period: 1s
-    deploy: { update_config: { monitor: 1s }, restart_policy: { delay: 1s } }
+    deploy: { update_config: { monitor: 1s }, rollback_config: { monitor: 1s }, restart_policy: { delay: 1s } }
 `
 
 test('an agent finds the cause of a crash, fixes a preview, and is refused in production', async () => {

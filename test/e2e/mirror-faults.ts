@@ -95,7 +95,7 @@ export class MirrorSite {
   async open(): Promise<void> {
     const { database } = this
     await database.deploy({ mirrors: 1, size: '256m' })
-    await database.tsswarm('volume', 'set', 'lite', '--mirrors', '1', '--size', '256m')
+    await database.tsswarm('volume', 'update', 'lite', '--mirrors', '1', '--size', '256m')
     const mounts = [
       'source=lite,target=/sqlite',
       `source=shop_data,target=${POSTGRES_DATA},readonly`,

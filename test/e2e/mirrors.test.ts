@@ -87,7 +87,7 @@ test('a move to the mirror copies nothing, and the volume grows', async () => {
   const moved = JSON.parse(
     await database.tsswarm('volume', 'move', '--json', 'shop_data', mirror.name),
   )
-  await database.tsswarm('volume', 'set', 'lite', '--size', '300m')
+  await database.tsswarm('volume', 'update', 'lite', '--size', '300m')
   await untilVolume(
     site.cluster,
     'lite',
@@ -104,7 +104,7 @@ test('no row is lost if the home dies as soon as the volume has grown', async ()
   const { cluster, database } = site
 
   await site.suffer(async (_site, { home, mirror, third }) => {
-    await database.tsswarm('volume', 'set', 'shop_data', '--size', '900m')
+    await database.tsswarm('volume', 'update', 'shop_data', '--size', '900m')
     await untilVolume(
       cluster,
       'shop_data',

@@ -12,6 +12,10 @@ import { findWebFailure } from './web-load.ts'
 const PERIOD_MS = 50
 const CONVERGE_MS = 90_000
 const MIB = 2 ** 20
+/** With the default order, a new task starts first, so these tests could hardly fail. */
+const STOP_FIRST = {
+  UpdateConfig: { Parallelism: 1, Monitor: 1e9, Order: 'stop-first', FailureAction: 'pause' },
+}
 
 type Json = Readonly<Record<string, unknown>>
 type Typo = { readonly before: TaskView | undefined; readonly callers: Callers }
@@ -76,6 +80,7 @@ async function createWeb(
   const template = asJson(spec['TaskTemplate'])
   await cluster.call(cluster.host(1), 'POST', '/services/create', {
     ...spec,
+    ...STOP_FIRST,
     TaskTemplate: { ...template, ContainerSpec: { Image: IMAGE, StopGracePeriod: 1e9 } },
     EndpointSpec: { Ports: [{ PublishedPort: port, TargetPort: 80 }] },
     ...part,

@@ -9,7 +9,7 @@ import { createServer } from 'node:http'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson } from './cluster.ts'
@@ -28,10 +28,8 @@ let origin = ''
 beforeAll(async () => {
   await Promise.all([cluster.form(), once(server.listen(0, '127.0.0.1'), 'listening')])
   origin = `http://127.0.0.1:${asJson(server.address())['port']}`
-  // Destinations need the cluster version that the leader sets once all managers have reported.
   const body = { Name: 'monitor', URL: `${origin}/hook` }
-  const add = () => cluster.ask(cluster.host(1), 'POST', '/tsswarm/v1/destinations', body)
-  await vi.waitFor(async () => expect((await add()).status).toBe(201))
+  await cluster.call(cluster.host(1), 'POST', '/tsswarm/v1/destinations', body)
 })
 
 afterAll(() => {
@@ -76,7 +74,8 @@ test('a deployment, a lost leader and a lost quorum give one message each', asyn
     Placement: { Constraints: [`node.id==${lastId}`] },
   }
   const Labels = { 'com.docker.stack.namespace': 'shop' }
-  const Services = ['shop_a', 'shop_b'].map((Name) => ({ Spec: { Name, Labels, TaskTemplate } }))
+  const UpdateConfig = { Monitor: 4e9 }
+  const Services = ['shop_a', 'shop_b'].map((Name) => ({ Spec: { Name, Labels, TaskTemplate, UpdateConfig } }))
   await cluster.call(last, 'POST', '/tsswarm/v1/stacks/shop', { Services })
 
   await cluster.end(leader, 'SIGKILL')

@@ -52,7 +52,7 @@ curl --fail --noproxy '*' --data "{\\"host\\":\\"$2\\",\\"value\\":\\"$3\\"}" ht
 }
 
 export class Pebble {
-  /** The flags of `tsswarm route settings` that choose this authority. */
+  /** The flags of `tsswarm route update` that choose this authority. */
   readonly flags: readonly string[]
   /** The root of the certificates that it issues. */
   root = ''

@@ -191,7 +191,7 @@ export class FaultySwarm {
         plant: () => {
           const httpd = ['busybox', 'httpd', '-f', '-p', '8086']
           this.holder = spawn('ip', ['netns', 'exec', second.netns, ...httpd])
-          return this.#create({ name: 'taken' }, { service: { EndpointSpec: { Ports } } })
+          return this.#create({ name: 'taken', command: ['serve'] }, { service: { EndpointSpec: { Ports } } })
         },
         repair: run('taken', UPDATE),
       },
@@ -210,9 +210,10 @@ export class FaultySwarm {
       shop: {
         pattern: /^the update of "shop" is paused/,
         plant: () =>
-          cluster.updateService(first, 'shop', () =>
-            serviceSpec({ name: 'shop', command: ['false'] }),
-          ),
+          cluster.updateService(first, 'shop', () => ({
+            ...serviceSpec({ name: 'shop', command: ['false'] }),
+            UpdateConfig: { Parallelism: 1, Monitor: 1e9, FailureAction: 'pause' },
+          })),
         repair: run('shop', 'tsswarm service rollback'),
       },
     }

@@ -22,13 +22,15 @@ services:
     stop_grace_period: 1s
     secrets: [key]
     volumes: [data:/data, uploads:/uploads, borrowed:/borrowed, seed:/seed]
-    deploy: { placement: { constraints: ['node.hostname==$HOME_NODE'] } }
+    deploy:
+      placement: { constraints: ['node.hostname==$HOME_NODE'] }
+      update_config: { monitor: 1s }
   agent:
     image: ${IMAGE}
     command: [sleep, '1000']
     stop_grace_period: 1s
     volumes: [cache:/cache]
-    deploy: { mode: global }
+    deploy: { mode: global, update_config: { monitor: 1s } }
 secrets:
   key: { file: compose.yaml }
 volumes:
@@ -157,14 +159,15 @@ test('sixty previews cause one order', async () => {
   const host = await cluster.leader()
   const names = Array.from({ length: 60 }, (_, at) => `many-${at}`)
   for (const name of names) {
-    const Labels = { [STACK_LABEL]: name, 'tsswarm.route': `${name}.preview.example.com:80` }
+    const Labels = { [STACK_LABEL]: name }
     const Spec = {
       Name: `${name}_web`,
       Labels,
       TaskTemplate: { ContainerSpec: { Image: IMAGE } },
       Mode: { Replicated: { Replicas: 0 } },
     }
-    const body = { Services: [{ Spec }], ExpiresSeconds: 3_600 }
+    const RouteEdit = { Add: [{ Service: 'web', Route: `${name}.preview.example.com:80` }] }
+    const body = { Services: [{ Spec }], RouteEdit, ExpiresSeconds: 3_600 }
     await cluster.call(host, 'POST', `/tsswarm/v1/stacks/${name}`, body)
   }
 

@@ -80,7 +80,7 @@ export class ProcessCluster {
     return host
   }
 
-  /** Starts all daemons and joins them into a cluster of voting managers. */
+  /** Starts all daemons and joins them into a cluster of voting managers, with production off. */
   async form(): Promise<void> {
     await Promise.all(this.hosts.map((host) => this.start(host)))
     const [first, ...others] = this.hosts
@@ -88,6 +88,7 @@ export class ProcessCluster {
     await this.call(first, 'POST', '/swarm/init', { ListenAddr: '0.0.0.0:2377' })
     for (const host of others) await this.join(host, first, 'Manager')
     await this.untilManagers(first, this.hosts.length)
+    await this.call(first, 'DELETE', '/tsswarm/v1/production')
   }
 
   async join(host: ProcessHost, through: ProcessHost, role: 'Manager' | 'Worker'): Promise<void> {

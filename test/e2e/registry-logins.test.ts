@@ -10,7 +10,7 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { pushImage } from '../../deploy/quickstart/image.ts'
-import { makeReleasedTree } from '../released-tree.ts'
+import { LAST_RELEASE, makeReleasedTree } from '../released-tree.ts'
 import { asJson, type Cluster, joinTokens, openCluster, serviceSpec } from './cluster.ts'
 import { newImage, REGISTRY_USER } from './image-host.ts'
 import { waitFor } from './waits.ts'
@@ -103,7 +103,7 @@ test('one login serves the lookup of a digest, and a released worker that joins 
 
   const worker = cluster.host(2)
   await cluster.end(worker, 'SIGTERM')
-  await cluster.start(worker, makeReleasedTree('8ae8887'))
+  await cluster.start(worker, makeReleasedTree(LAST_RELEASE))
   await cluster.call(worker, 'POST', '/swarm/join', {
     RemoteAddrs: [`${manager.address}:2377`],
     JoinToken: (await joinTokens(cluster, manager)).worker,
@@ -155,7 +155,7 @@ test('the leader renews a token through a helper, and reports when that fails', 
     'docker-credential-cloud',
     `#!/bin/sh\n[ "$1 $(cat)" = "get ${registry}" ] && cat ${answer(NEXT.password)}`,
   )
-  await run('registry', 'login', '--helper', 'cloud', '--renew-every', '5s', registry)
+  await run('registry', 'login', '--helper', 'cloud', '--renew-interval', '5s', registry)
 
   write('htpasswd', REGISTRY_USER.htpasswd)
   await untilAnswer('/tsswarm/v1/registries', (text) => text.includes('refused the token'))

@@ -26,6 +26,7 @@ services:
     command: [sh, -c, 'cp /data/PG_VERSION /tmp/index.html; exec httpd -f -p 80 -h /tmp']
     stop_grace_period: 1s
     volumes: [data:/data:ro]
+    deploy: { update_config: { monitor: 1s } }
 volumes:
   data:
 `

@@ -148,7 +148,7 @@ test('a faulty backup changes nothing on the new host', async () => {
   for (const [message, bytes, password] of faults) {
     writeFileSync(join(folder, 'faulty.backup'), bytes)
     const { exitCode, stderr } = await runWithPassword(
-      ['init', '--restore', join(folder, 'faulty.backup'), '--yes'],
+      ['backup', 'restore', join(folder, 'faulty.backup'), '--yes'],
       password,
     )
     expect([exitCode > 0, stderr]).toEqual([true, expect.stringContaining(message)])
@@ -204,7 +204,7 @@ test('Finish', async ({ task }) => {
   const output = await guide.follow(task.name)
 
   await expect
-    .poll(() => run(4, 'backup', 'schedule'), SLOW)
+    .poll(() => run(4, 'backup', 'status'), SLOW)
     .toMatch(/^Last backup: .* by h4, .*\nNext backup: .* 04:00 UTC$/m)
   expect(output).toMatch(/h3 +Ready.*\n.*h4 +Ready +Active +Leader/)
   expect(guide.unread.join()).not.toContain('```')
@@ -213,7 +213,7 @@ test('Finish', async ({ task }) => {
 test('files that were changing need consent, and the repository gets a trial restore', async () => {
   const to = ['--backup-to', join(folder, 'notes'), '--password-secret', 'volume_password']
   const restore = ['volume', 'restore', 'notes']
-  await run(4, 'volume', 'set', 'notes', ...to)
+  await run(4, 'volume', 'update', 'notes', ...to)
   await run(4, 'volume', 'backup', 'notes', '--stop')
   await run(4, 'volume', 'backup', 'notes', '--command', 'echo rows >/notes/dump')
 
@@ -241,7 +241,7 @@ test('a manager whose log is damaged restores the backup in place, and keeps its
     renameSync(join(host.stateDirectory, name), join(host.stateDirectory, 'damaged', name))
   await cluster.start(host)
 
-  const { stdout } = await runWithPassword(['init', '--restore', file, '--survivor', '*', '--yes'])
+  const { stdout } = await runWithPassword(['backup', 'restore', file, '--survivor', '*', '--yes'])
 
   expect(stdout).toMatch(/^h4 +is this host.*needs the unlock key SWMKEY/ms)
   await cluster.untilReady(host, 2)

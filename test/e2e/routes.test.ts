@@ -147,7 +147,7 @@ test('no request fails during an update, scaling, a drain, new routes and a rest
 
   await run('service', 'update', '--update-order', 'stop-first', '--force', 'shop')
   await run('service', 'scale', 'shop=10')
-  await run('service', 'update', '--route-add', 'new.test:80', 'chat')
+  await run('service', 'update', '--detach', '--route-add', 'new.test:80', 'chat')
   await run('service', 'scale', 'shop=2')
   await untilAnswered('new.test')
   const { id: firstId } = await cluster.nodeOf(cluster.host(1), cluster.host(1))
@@ -158,7 +158,7 @@ test('no request fails during an update, scaling, a drain, new routes and a rest
   await cluster.end(second, 'SIGTERM')
   await load.untilMore(REQUESTS_PER_SECOND)
   await cluster.start(second)
-  await run('service', 'update', '--route-add', 'newer.test:80', 'chat')
+  await run('service', 'update', '--detach', '--route-add', 'newer.test:80', 'chat')
   await untilAnswered('newer.test')
   await run('node', 'update', '--availability', 'active', drained)
 

@@ -170,6 +170,7 @@ async function createUser(name: string, data: string, kind = 'secret'): Promise<
   const reference = { [`${prefix}ID`]: object['ID'], [`${prefix}Name`]: data, File: file }
   await cluster.call(manager, 'POST', '/services/create', {
     ...spec,
+    UpdateConfig: { Parallelism: 1, Monitor: 1e9 },
     TaskTemplate: {
       ...task,
       ContainerSpec: { ...asJson(task['ContainerSpec']), [list]: [reference] },

@@ -1,6 +1,6 @@
 /**
- * Tests which ports containers reach on two hosts, before and after the production settings. The
- * listeners are the test's own daemons and servers. Nothing is sent to a metadata address:
+ * Tests which ports containers reach on two hosts. The listeners
+ * are the test's own daemons and servers. Nothing is sent to a metadata address:
  * `engine/network/shield.test.ts` checks those rules. The tests build on each other.
  */
 import { execFileSync, spawn } from 'node:child_process'
@@ -110,16 +110,10 @@ async function listReached(
   return output.split('\n').filter(Boolean)
 }
 
-test('without production settings, a task reaches every port, and a container may take a port of mirrors', async () => {
+test('a task reaches no port of the swarm on either host, but all others', async () => {
+  // The task with the grant shows that the closed ports have listeners.
   const all = [...closed, ...open]
-  await expect.poll(() => listReached(worker, 'plain', all), SLOW).toEqual(all)
-
-  const created = await tsswarm(worker, ['create', '--name', 'early', '-p', '7950:80', IMAGE])
-  expect(created).toMatchObject({ exitCode: 0, stderr: expect.stringContaining('mirrors') })
-})
-
-test('production settings close the ports of both hosts to a running task, and no others', async () => {
-  await run('swarm update --production --yes')
+  await expect.poll(() => listReached(worker, 'granted', all), SLOW).toEqual(all)
 
   const others = [...open, 'other:2377']
   await expect
@@ -127,7 +121,6 @@ test('production settings close the ports of both hosts to a running task, and n
     .toEqual(others)
   const second = [2377, MIRROR, OTHER].map((port) => `${secondOf(worker)}:${port}`)
   await expect.poll(() => listReached(manager, 'other', second), SLOW).toEqual(second.slice(2))
-  expect(await listReached(worker, 'granted', closed)).toEqual(closed)
 })
 
 test('standalone containers and build steps are kept away too', async () => {
@@ -150,12 +143,11 @@ test('standalone containers and build steps are kept away too', async () => {
   expect(output.trim().split('\n')).toEqual([...open, ...open])
 })
 
-test('a new container gets no port of mirrors, and an earlier one keeps its port', async () => {
+test('a container gets no port of mirrors', async () => {
   const refused = await tsswarm(worker, ['create', '-p', '7900-7950:80', IMAGE])
 
   expect(refused.stderr).toContain('choose a port outside 7950 to 7999')
   expect(refused.exitCode).not.toBe(0)
-  await mustTsswarm(worker, 'start', 'early')
 })
 
 test('a new task has its grant from its first instruction on', async () => {

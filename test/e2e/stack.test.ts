@@ -162,10 +162,12 @@ describe('a development project', () => {
     await expectPage([cluster.host(1)], ADDRESS, 'hello v2, password two, rows v1 v2')
   })
 
-  test('continues if a migration fails, and returns to its first image and secret', async () => {
+  test('is rolled back if a migration fails, and returns to its first image and secret', async () => {
     const host = cluster.host(1)
     write('shop', { 'app/version': 'broken' })
-    expect(await stack('deploy', 'shop')).toEqual([1, containing('shop_migrate | v1 v2 broken')])
+    const [exitCode, output] = await stack('deploy', 'shop')
+    expect([exitCode, output]).toEqual([1, containing('shop_migrate | v1 v2 broken')])
+    expect(output).toContain('revision 2 was restored')
     await expectPage([host], ADDRESS, 'hello v2, password two, rows v1 v2')
 
     await mustTsswarm(host, 'stack', 'rollback', '--revision', '1', 'shop')
@@ -196,7 +198,7 @@ services:
 configs: { page: { file: ./page.txt } }
 secrets: { key: { file: ./key.txt, name: key } }
 `,
-    'once.yml': `services: { once: { image: "${IMAGE}", command: "true", restart: "no" } }`,
+    'once.yml': `${QUICK}\nservices: { once: { <<: *quick, image: "${IMAGE}", command: "true", restart: "no" } }`,
   })
   await mustTsswarm(first, 'secret', 'create', 'key', join(cwd, 'key.txt'))
   const other = ['--name', 'other', '--secret', 'key', '--stop-grace-period', '0s']

@@ -9,7 +9,7 @@ import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
-import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { type S3Server, startS3Server } from './s3-server.ts'
 
 const SLOW = { timeout: 120_000, interval: 500 }
@@ -33,7 +33,7 @@ async function deploy(version: string): Promise<void> {
   const path = join(cluster.state.place.folder, 'compose.yaml')
   const script = `grep -q ${version} /data/rows || echo ${version} >>/data/rows; sync; exec sleep 1d`
   const db = { image: IMAGE, command: ['sh', '-c', script], stop_grace_period: '1s' }
-  const services = { db: { ...db, volumes: ['data:/data'] } }
+  const services = { db: { ...db, volumes: ['data:/data'], deploy: BRIEF_WATCH } }
   writeFileSync(path, JSON.stringify({ services, volumes: { data: {} } }))
   await run(`stack deploy -f ${path} shop`)
 }

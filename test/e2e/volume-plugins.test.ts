@@ -52,6 +52,7 @@ beforeAll(async () => {
   await hosts.runScript(
     `ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --archive ${path} a b`,
   )
+  await tsswarm('swarm update --production=false --yes')
   await tsswarm('load --input image.tar')
   await tsswarm('load --input image.tar', 'b')
 })
@@ -97,7 +98,7 @@ test('a service that omits the driver gets no empty folder on another node', asy
   await tsswarm('service rm careless')
 })
 
-test.each(['set app_files --standbys 1', 'adopt app_files a --empty'])(
+test.each(['update app_files --standbys 1', 'adopt app_files a --empty'])(
   'volume %s is refused',
   async (words) => {
     await expect(tsswarm(`volume ${words}`)).rejects.toThrow('a plugin keeps volume app_files')

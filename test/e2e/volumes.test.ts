@@ -7,7 +7,7 @@ import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { waitFor } from './waits.ts'
 
@@ -75,9 +75,23 @@ test('a volume is removed from its home only when no service mounts it', async (
   writeFileSync(join((await run('volume inspect -f {{.Mountpoint}} kept')).trim(), 'note'), 'mine')
   expect(await run(`volume look kept ${host.name}`)).toMatch(/^note +4B/m)
   expect(await run(`volume look kept ${host.name} note -o -`)).toContain('mine')
-  await run('volume rm kept')
-  expect(await run('volume ls -q')).not.toContain('kept')
-  expect(await run('volume status -q')).not.toContain('kept')
+})
+
+test('a removed volume keeps its files until they are discarded', async () => {
+  const run = (command: string): Promise<string> => mustTsswarm(host, ...command.split(' '))
+  const remove = async (): Promise<string> => {
+    const { exitCode, stderr } = await tsswarm(host, ['volume', 'rm', 'kept'])
+    expect([exitCode, stderr]).toEqual([0, expect.stringContaining('kept aside for 7 days')])
+    expect(await run('volume ls -q')).not.toContain('kept')
+    return /volume discard kept --copy \d+/.exec(stderr)?.[0] ?? stderr
+  }
+
+  await remove()
+  await run(`volume adopt kept ${host.name}`)
+  expect(await run(`volume look kept ${host.name} note -o -`)).toContain('mine')
+  await run(await remove())
+
+  await expect.poll(() => run('volume status -q')).not.toContain('kept')
 })
 
 describe.each(CLIENTS)('%s', (client) => {

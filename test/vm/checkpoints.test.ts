@@ -17,7 +17,7 @@ const SUM = 'sha1sum <kept'
 beforeAll(() => openSwarm(bootServer))
 
 test('the volume gets a mirror and production settings', async () => {
-  await tsswarm('volume set data --mirrors 1 --size 256m')
+  await tsswarm('volume update data --mirrors 1 --size 256m')
   await expectStartOn(servers[0])
   await tsswarm('swarm update --production --yes --backup-to /srv/backups')
 })

@@ -77,7 +77,7 @@ beforeAll(async () => {
   await tsswarm('service rm writer')
   await tsswarm(`service create --name rows --mount source=data,target=/data --stop-signal KILL \
     --mount type=bind,source=/srv,target=/host --env HOSTNAME={{.Task.ID}} nginx:1 sh -ec '${WRITER}'`)
-  await tsswarm('volume set data --mirrors 1 --size 256m')
+  await tsswarm('volume update data --mirrors 1 --size 256m')
 })
 
 describe.for(FAULTS)('%s loses no row', ([, ofHome, ofMirror]) => {

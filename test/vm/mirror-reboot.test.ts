@@ -20,7 +20,7 @@ const bootServer = useServers({ prefix: 'tsvz', number: 117 })
 beforeAll(() => openSwarm(bootServer, DEBIAN_13))
 
 test('the volume gets a mirror, and moves to it', async () => {
-  await tsswarm('volume set data --mirrors 1 --size 256m')
+  await tsswarm('volume update data --mirrors 1 --size 256m')
   await expectStartOn(servers[0])
   await untilInSync()
 

@@ -21,7 +21,7 @@ beforeAll(() => openSwarm(bootServer))
 
 test('the volume gets a mirror on Debian 12, although the kernel has no AIO events left', async () => {
   for (const { machine } of servers) await machine.sh('echo 1 >/proc/sys/fs/aio-max-nr')
-  await tsswarm('volume set data --mirrors 1 --size 256m')
+  await tsswarm('volume update data --mirrors 1 --size 256m')
 
   await expectStartOn(servers[0])
   await untilInSync()
@@ -39,7 +39,7 @@ describe.for([
     })
 
   test('the volume grows and is backed up without a stop', async () => {
-    await tsswarm(`volume set data --size ${megabytes}m`)
+    await tsswarm(`volume update data --size ${megabytes}m`)
     await expect.poll(() => status('{{.Size}}')).toContain(`of ${megabytes}MiB`)
     await tsswarm(`volume backup data --to ${DESTINATION}`)
     await untilInSync()

@@ -68,7 +68,7 @@ afterAll(async () => {
 
 test('a wrong key creates no swarm and no recovery file', async () => {
   const { status, output } = await hosts.runScript(
-    `cd; sed 's/KEY=.*/KEY=wrong/' keys >wrong; ${add} a --production --backup-to ${s3.repository} --credentials-file wrong`,
+    `cd; sed 's/KEY=.*/KEY=wrong/' keys >wrong; ${add} a --backup-to ${s3.repository} --credentials-file wrong`,
   )
 
   expect([status, output]).toEqual([1, expect.stringContaining('refused the S3 keys')])
@@ -78,7 +78,7 @@ test('a wrong key creates no swarm and no recovery file', async () => {
 
 test('one host says what it cannot have, and backs its volume up', async () => {
   expect(
-    await run(`${add} a --production --backup-to ${s3.repository} --credentials-file keys`),
+    await run(`${add} a --backup-to ${s3.repository} --credentials-file keys`),
   ).toContain('no volume can have a mirror')
   await run('tsswarm load --input images.tar')
 

@@ -58,7 +58,7 @@ export class Rental {
   async addManager(): Promise<string> {
     const address = (await this.startHost()).addressOf('a')
     await this.run(`machine add root@${address}`)
-    await this.run('swarm update --dispatcher-heartbeat 20s')
+    await this.#configure()
     return address
   }
 
@@ -67,12 +67,18 @@ export class Rental {
     // Each login would otherwise start the user's own systemd.
     await machine.sh(`${this.#trustRegistry}; systemctl mask user@.service`)
     const output = await this.run(`machine add admin@${address}`)
-    await this.run('swarm update --dispatcher-heartbeat 20s')
+    await this.#configure()
     return output
   }
 
   query(sql: string): Promise<string> {
     return this.run(`task exec db.1 psql -U postgres -Atc '${sql}'`)
+  }
+
+  /** Emulated servers are too slow for the usual heartbeat, and for mirrors. */
+  async #configure(): Promise<void> {
+    await this.run('swarm update --dispatcher-heartbeat 20s')
+    await this.run('swarm update --production=false --yes')
   }
 
   get #trustRegistry(): string {

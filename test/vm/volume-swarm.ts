@@ -49,6 +49,8 @@ export async function openSwarm(
   await servers[1].machine.sh(`date --set=@${await servers[0].machine.sh('date +%s.%N')}`)
   await Promise.all(servers.map((server) => server.install()))
   await tsswarm('init --dispatcher-heartbeat 10s')
+  // Each test file gives the volume the copies that it tests.
+  await tsswarm('swarm update --production=false --yes')
   const [join = ''] = /tsswarm join .*/.exec(await tsswarm('join-token worker')) ?? []
   await tsswarm('image load --input nginx-1.tar')
   await tsswarm(`service create --name writer --mount source=data,target=/data --stop-signal KILL \

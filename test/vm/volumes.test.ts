@@ -39,7 +39,7 @@ test('a plain volume moves from Debian 13 to Debian 12', async () => {
 })
 
 test('Debian 12 gives the volume snapshots, and Debian 13 becomes its standby', async () => {
-  await tsswarm('volume set data --standbys 1 --interval 5s --size 256m')
+  await tsswarm('volume update data --standbys 1 --interval 5s --size 256m')
 
   await expectStartOn(servers[1])
   expect(await inVolume(servers[1], 'stat -f -c %T .')).toBe('btrfs')

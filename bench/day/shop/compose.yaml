@@ -39,7 +39,7 @@ volumes:
       backup:
         to: ${BACKUPS}
         password_secret: backup_password
-        every: 24h # The last release deploys this file, and knows only this spelling.
+        interval: 24h
         at: '03:00'
         keep: { daily: 7, weekly: 4 }
   visits:
