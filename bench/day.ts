@@ -57,9 +57,7 @@ export async function run(args: readonly string[]): Promise<void> {
     throw new Error(`--shares ${values.shares} is not a whole number of 2 or more`)
   const loads = values.saturate === undefined ? undefined : parseLoads(values.saturate)
   const steps = values.floating ? FLOATING_STEPS : values.production ? PRODUCTION_STEPS : STEPS
-  const known = Object.keys(steps).filter(
-    (name) => !values.released || name !== 'upgrade',
-  )
+  const known = Object.keys(steps).filter((name) => !values.released || name !== 'upgrade')
   const names =
     values.steps?.split(',') ?? known.filter((name) => !values.production || name !== 'upgrade')
   for (const name of names)

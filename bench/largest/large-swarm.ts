@@ -96,8 +96,7 @@ export class LargeSwarm {
     const line = await this.#getLine(growth)
     const body = withStackLabels(growth.grow(size))
     let reading = await this.#meter.measure(operation, name, { line, body, token: this.#token })
-    if (reading.status === 403)
-      reading = await this.#meter.measure(operation, name, { line, body })
+    if (reading.status === 403) reading = await this.#meter.measure(operation, name, { line, body })
     const isStored = reading.status < 400 && !line.includes('plan')
     if (isStored && readsAll && /services|stacks/.test(operation)) {
       // A second request of nearly the same size is compared with the stored one.

@@ -150,15 +150,19 @@ export class Cluster {
   /** Changes the service's spec. `change` receives the current spec and returns the new one. */
   updateService(host: Host, name: string, change: (spec: Json) => Json): Promise<void> {
     return inSequence(async () => {
-    const service = asJson(await this.call(host, 'GET', `/services/${name}`))
-    const version = asJson(service['Version'])['Index']
-    const path = `/services/${name}/update?version=${String(version)}`
-    await this.call(host, 'POST', path, change(asJson(service['Spec'])))
-  })
+      const service = asJson(await this.call(host, 'GET', `/services/${name}`))
+      const version = asJson(service['Version'])['Index']
+      const path = `/services/${name}/update?version=${String(version)}`
+      await this.call(host, 'POST', path, change(asJson(service['Spec'])))
+    })
   }
 
   /** Returns the verdict on each revision of a service or a stack, newest first. */
-  async listVerdicts(host: Host, kind: 'services' | 'stacks', name: string): Promise<readonly Json[]> {
+  async listVerdicts(
+    host: Host,
+    kind: 'services' | 'stacks',
+    name: string,
+  ): Promise<readonly Json[]> {
     const history = asList(await this.call(host, 'GET', `/tsswarm/v1/${kind}/${name}/history`))
     return history
       .toSorted((a, b) => Number(b['Revision']) - Number(a['Revision']))
@@ -413,7 +417,15 @@ export type ClusterOptions = Size & {
  */
 export async function openCluster(
   number: number,
-  { strangers = 0, runtime = 'containerd', isProduction = false, program, flags = [], prepare, ...size }: ClusterOptions,
+  {
+    strangers = 0,
+    runtime = 'containerd',
+    isProduction = false,
+    program,
+    flags = [],
+    prepare,
+    ...size
+  }: ClusterOptions,
 ): Promise<Cluster> {
   const place: QuickstartLocation = {
     folder: `/var/tmp/tsswarm-cluster-${number}`,

@@ -9,7 +9,7 @@ import { promisify } from 'node:util'
 import { type Host, isRunning, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
-import { BRIEF_WATCH, asJson, asList, type Cluster } from './cluster.ts'
+import { asJson, asList, BRIEF_WATCH, type Cluster } from './cluster.ts'
 import {
   POSTGRES_DATA,
   POSTGRES_IMAGE,

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { isRunning, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
-import { BRIEF_WATCH, asJson, asList, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { asJson, asList, BRIEF_WATCH, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
 import { POSTGRES_DATA, POSTGRES_IMAGE, postgresProgram } from './postgres-image.ts'
 

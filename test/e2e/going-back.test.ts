@@ -11,7 +11,7 @@ import { type Host, isRunning, mustTsswarm, tsswarm } from '../../deploy/quickst
 import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
 import type { TimelineJson } from '../../rules/api/timeline.ts'
-import { BRIEF_WATCH, asJson, type Cluster, openCluster } from './cluster.ts'
+import { asJson, BRIEF_WATCH, type Cluster, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
 import { POSTGRES_DATA, POSTGRES_IMAGE } from './postgres-image.ts'
 import { SQLITE } from './sqlite.ts'

@@ -75,7 +75,9 @@ test('a deployment, a lost leader and a lost quorum give one message each', asyn
   }
   const Labels = { 'com.docker.stack.namespace': 'shop' }
   const UpdateConfig = { Monitor: 4e9 }
-  const Services = ['shop_a', 'shop_b'].map((Name) => ({ Spec: { Name, Labels, TaskTemplate, UpdateConfig } }))
+  const Services = ['shop_a', 'shop_b'].map((Name) => ({
+    Spec: { Name, Labels, TaskTemplate, UpdateConfig },
+  }))
   await cluster.call(last, 'POST', '/tsswarm/v1/stacks/shop', { Services })
 
   await cluster.end(leader, 'SIGKILL')

@@ -191,7 +191,10 @@ export class FaultySwarm {
         plant: () => {
           const httpd = ['busybox', 'httpd', '-f', '-p', '8086']
           this.holder = spawn('ip', ['netns', 'exec', second.netns, ...httpd])
-          return this.#create({ name: 'taken', command: ['serve'] }, { service: { EndpointSpec: { Ports } } })
+          return this.#create(
+            { name: 'taken', command: ['serve'] },
+            { service: { EndpointSpec: { Ports } } },
+          )
         },
         repair: run('taken', UPDATE),
       },

@@ -22,7 +22,10 @@ async function expectToSchedule(name: string): Promise<void> {
 }
 
 /** Kills the daemon, and starts one whose source has these edits. Returns its launcher. */
-async function restartWith(name: string, edits: Parameters<typeof makeNewerTree>[1]): Promise<string> {
+async function restartWith(
+  name: string,
+  edits: Parameters<typeof makeNewerTree>[1],
+): Promise<string> {
   const program = makeNewerTree(join(cluster.state.place.folder, name), edits)
   await cluster.end(host, 'SIGKILL')
   await cluster.start(host, program)

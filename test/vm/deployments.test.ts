@@ -18,7 +18,7 @@ describe.concurrent.each([
     const deploy = (image: string, script: string): Promise<string> => {
       const command = ['sh', '-c', `${script}; exec nginx -e stderr`]
       const deploy = { update_config: { order: 'start-first' } }
-const web = { image, command, ports: ['8080:80'], volumes: ['./uploads:/uploads'], deploy }
+      const web = { image, command, ports: ['8080:80'], volumes: ['./uploads:/uploads'], deploy }
       return server.machine.sh(`cd shop
         echo '${JSON.stringify({ services: { web } })}' >compose.yaml
         tsswarm stack deploy shop 2>&1`)

@@ -77,9 +77,9 @@ test('a wrong key creates no swarm and no recovery file', async () => {
 })
 
 test('one host says what it cannot have, and backs its volume up', async () => {
-  expect(
-    await run(`${add} a --backup-to ${s3.repository} --credentials-file keys`),
-  ).toContain('no volume can have a mirror')
+  expect(await run(`${add} a --backup-to ${s3.repository} --credentials-file keys`)).toContain(
+    'no volume can have a mirror',
+  )
   await run('tsswarm load --input images.tar')
 
   expect(await deploy('sqlite')).toMatch(/^sqlite_app +no: .*machine add/ms)
