@@ -4,13 +4,14 @@
  */
 import { defaultClusterSpec } from '../../manager/ca/ca.ts'
 import type { SimNode } from './sim-node.ts'
-import { World } from './world.ts'
+import { type Origin, World } from './world.ts'
 
 const CALM = { loss: 0, duplication: 0, delayMeanMs: 0.5, spike: 0 }
 
 /** Returns a cluster of three managers (m1 to m3) and one worker (w1), all ready. */
-export function calmCluster(seed: number): World {
+export function calmCluster(seed: number, origin?: Origin): World {
   const world = new World(seed)
+  world.origin = origin ?? world.origin
   world.network.rates = CALM
   world.init('m1', defaultClusterSpec.nodeCertExpiryMs)
   world.run(2_000)

@@ -41,6 +41,7 @@ export const LANDMARKS = [
   'services shrunk',
   'tags followed',
   'logins renewed',
+  'clusters upgraded',
   'volumes moved',
   'volumes drained',
   'volumes failed over',
@@ -49,7 +50,6 @@ export const LANDMARKS = [
   'backups on schedule',
   'volumes restored',
   'copies adopted',
-  'volumes followed tasks',
   'volume operations failed',
   'kept copies deleted',
 ] as const

@@ -101,8 +101,8 @@ function summarize(world: World, workload: Workload, chaos: Chaos): string {
 /** Lets some clusters begin with the previous version, and upgrades their nodes while tasks run. */
 function chooseOrigin(world: World): void {
   const random = world.random.split('origin')
-  if (random.integer(4) > 0) return
-  world.firstVersion = OLDEST_VERSION
+  const clusterVersion = random.integer(4) === 0 ? OLDEST_VERSION : CLUSTER_VERSION
+  world.origin = { clusterVersion, isProduction: random.integer(2) === 0 }
   const upgradeNext = (): void => {
     const old = [...world.nodes.values()].filter(({ version }) => version < CLUSTER_VERSION)
     const node = old[random.integer(Math.max(1, old.length))]

@@ -81,6 +81,8 @@ export type Rates = {
  */
 type Signing = { readonly role: 'worker' | 'manager'; readonly wallMs: number }
 
+export type Origin = { readonly clusterVersion: number; readonly isProduction: boolean }
+
 const DAY_MS = 24 * 3_600_000
 const DISK_ERRORS: readonly DiskErrorKind[] = ['enospc', 'eio', 'not-found', 'exists', 'denied']
 
@@ -96,8 +98,8 @@ export class World {
   readonly history: History = new History()
   readonly atlas: Atlas
   cluster: Cluster | undefined
-  /** The cluster version with which `init` creates the cluster. */
-  firstVersion: number = CLUSTER_VERSION
+  /** How `init` creates the cluster. */
+  origin: Origin = { clusterVersion: CLUSTER_VERSION, isProduction: true }
   /** The backups of volumes, the oldest one first. */
   readonly backups: Backup[] = []
   /**
@@ -188,11 +190,11 @@ export class World {
   /**
    * The tsswarm feature version that the cluster uses. It increases once all managers support a
    * newer version, and it never decreases. Before the cluster is created, the value is
-   * `firstVersion`.
+   * that of `origin`.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
-    return cluster?.clusterVersion ?? this.firstVersion
+    return cluster?.clusterVersion ?? this.origin.clusterVersion
   }
 
   /** Adds a line to the trace. Two runs of the same seed must produce the same trace hash. */
@@ -371,7 +373,9 @@ export class World {
       logEntriesForSlowFollowers: this.rates.keepEntries,
       nodeCertExpiryMs: certLifeMs,
     }
-    this.cluster = { ...newCluster(root, spec, random), clusterVersion: this.firstVersion }
+    const { clusterVersion, isProduction } = this.origin
+    const fresh = newCluster(root, spec, random)
+    this.cluster = { ...fresh, clusterVersion, ...(!isProduction && { production: undefined }) }
     const claims = this.#newClaims(this.cluster, id, { role: 'manager', wallMs: this.wallMs() })
     node.claims = claims
     node.managers = this.listManagerAddrs()

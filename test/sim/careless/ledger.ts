@@ -64,7 +64,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
       this.#swarm.told.state(copy.name, { kind: 'choice' })
   }
 
-  starts(host: VolumeHost, { task, copy, isWritable }: Mounted): void {
+  starts(host: VolumeHost, mounted: Mounted): void {
+    const { task, copy, isWritable } = mounted
+    for (const problem of this.#swarm.writers.checkStart(mounted, host.listMounted()))
+      this.#swarm.violation(problem)
     const { name, history } = copy
     if (this.#swarm.hasPreviews) this.#swarm.expiries.starts(task)
     this.#swarm.points.starts(task, copy)

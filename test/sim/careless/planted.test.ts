@@ -1,26 +1,83 @@
-/** The careless operator must find bugs that are planted in the rules of mirrors. */
+/** The careless operator must find bugs that are planted in the rules of volumes. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import type { Mutant } from '../mutants/mutant.ts'
 import { MIRROR_SEEDS_FROM } from './swarm.ts'
 
-const BUGS: readonly Mutant[] = [
+/** The search for each bug begins at the seed `from`. */
+const BUGS: readonly (Mutant & { readonly from: number })[] = [
+  {
+    name: 'a restored swarm that prefers an older copy',
+    file: 'manager/volumes/search.ts',
+    search: '[-epoch, KINDS',
+    replacement: '[epoch, KINDS',
+    caughtBy: 'CO1: a restored swarm uses older data',
+    why: 'A restore of the swarm undoes a failover that came after its backup.',
+    from: 1,
+  },
+  {
+    name: 'a standby that goes with the replaced data',
+    file: 'manager/volumes/replaced-copies.ts',
+    search: ', ...ofStandbys]',
+    replacement: ']',
+    caughtBy: 'CO2: .* deletes its standby',
+    why: 'A restore of a volume whose home is down deletes the last reachable copy.',
+    from: 1,
+  },
+  {
+    name: 'settings that end when a file leaves them out',
+    file: 'manager/model/volumes/declared-settings.ts',
+    search: 'if (declared === undefined || ',
+    replacement: 'if (declared === undefined) return undefined\n  if (',
+    caughtBy: 'CO3: .* loses its setting',
+    why: 'A deployment without the second Compose file ends the standbys.',
+    from: 1,
+  },
+  {
+    name: 'a failover after a planned stop',
+    file: 'manager/volumes/failover.ts',
+    search: 'home.isAbsencePlanned',
+    replacement: 'false',
+    caughtBy: 'CO4: a planned stop loses writes',
+    why: 'A long reboot of the home loses the writes since the last copy.',
+    from: 1,
+  },
+  {
+    name: 'a stated loss that ends at the last contact',
+    file: 'manager/model/volumes/loss.ts',
+    search: ' + writingMs',
+    replacement: '',
+    caughtBy: 'CO5: the stated loss is only',
+    why: 'A home that is cut off goes on writing until its fence stops the task.',
+    from: 1,
+  },
+  {
+    name: 'a database that allows several writers',
+    file: 'manager/model/volumes/databases.ts',
+    search: 'return database ? ',
+    replacement: 'return false ? ',
+    caughtBy: 'CO6: two tasks write',
+    why: 'A second server destroys the files of the first one.',
+    from: 1,
+  },
   {
     name: 'an early promotion',
     file: 'manager/model/volumes/mirror-link.ts',
     search: 'mirror?.link?.isComplete === true &&',
     replacement: 'mirror?.hasBeenComplete === true &&',
-    caughtBy: 'CO1',
+    caughtBy: 'CO1: a task starts on older data without a word',
     why: 'A mirror that has missed writes takes over before it has caught up.',
+    from: MIRROR_SEEDS_FROM,
   },
   {
     name: 'a home that writes alone without asking',
     file: 'rules/data/mirror.ts',
     search: "{ writes: 'linked', fault: 'broken' }",
     replacement: "{ writes: 'alone' }",
-    caughtBy: 'CO1',
+    caughtBy: 'CO1: a task starts on older data without a word',
     why: 'The managers still take the mirror for complete.',
+    from: MIRROR_SEEDS_FROM,
   },
 ]
 
@@ -35,8 +92,8 @@ test.each(BUGS)('the careless operator finds $name', async (bug) => {
     } })
     const { runCareless } = await import('./story.ts')
     let found
-    for (let seed = ${MIRROR_SEEDS_FROM}; !found && seed < ${MIRROR_SEEDS_FROM + 200}; seed++)
-      found = runCareless(seed).violations.find((each) => each.startsWith(bug.caughtBy))
+    for (let seed = bug.from; !found && seed < bug.from + 200; seed++)
+      found = runCareless(seed).violations.find((each) => new RegExp(bug.caughtBy).test(each))
     console.log(found)`
 
   const { stdout } = await promisify(execFile)(
@@ -45,5 +102,5 @@ test.each(BUGS)('the careless operator finds $name', async (bug) => {
     { cwd: import.meta.dirname },
   )
 
-  expect(stdout).toContain('CO1: a task starts on older data without a word')
+  expect(stdout).toMatch(new RegExp(bug.caughtBy))
 })

@@ -7,6 +7,7 @@ import type { Node } from '../../../proto/gen/objects.ts'
 import type { NodeRole } from '../../../proto/gen/types.ts'
 import { storeWith } from '../../build.ts'
 import { newRoot } from '../certificate.ts'
+import { SlotWriterChecker } from '../checkers/slot-writers.ts'
 import { Lanes } from '../lanes.ts'
 import { SimNetwork } from '../network.ts'
 import { Schedule } from '../schedule.ts'
@@ -43,6 +44,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly backups: Backup[] = []
   readonly told: Told = new Told(this)
   readonly watcher: Ledger = new Ledger(this)
+  readonly writers: SlotWriterChecker = new SlotWriterChecker()
   readonly points: Points = new Points(this)
   /** Present only in the stories with checkpoints. */
   readonly checkpointWatcher: Points | undefined

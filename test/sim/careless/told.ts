@@ -85,6 +85,7 @@ export class Told {
   }
 
   look(before: View, view: View): void {
+    this.#swarm.writers.look(before, view)
     for (const { queue } of view.destinations.list())
       for (const notice of queue) {
         if (!this.#notices.has(notice.id)) this.#swarm.trace(`notification: ${notice.title}`)

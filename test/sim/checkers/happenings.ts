@@ -25,6 +25,8 @@ export class Happenings implements StepChecker {
     for (const id of step.services) this.#checkService(step, id)
     for (const id of step.nodes) this.#checkNode(step, id)
     for (const task of step.tasks) this.#checkTask(step.after, task)
+    const [was, is] = [step.before, step.after].map(({ clusters }) => [...clusters.list()][0])
+    if (was && was.clusterVersion !== is?.clusterVersion) this.#world.reached('clusters upgraded')
     return []
   }
 

@@ -13,6 +13,7 @@ import type { Mounted } from '../volumes/surroundings.ts'
 import { type History, listMissing } from '../volumes/writes.ts'
 import type { World } from '../world.ts'
 import { findSwitch, isAssigned, listVolumeSteps, type VolumeStep } from './homes.ts'
+import { SlotWriterChecker } from './slot-writers.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isFenced, isWanted } from './task-facts.ts'
 import { describeVolume, isUp, listBound } from './volume-facts.ts'
@@ -58,6 +59,7 @@ export class VolumeDataChecker implements StepChecker {
   readonly #foundMs = new Map<string, number>()
   /** The volumes whose committed changes `--force-new-cluster` has lost. */
   readonly #setBack = new Set<string>()
+  readonly #writers = new SlotWriterChecker()
   #view: View | undefined
 
   constructor(world: World) {
@@ -66,6 +68,7 @@ export class VolumeDataChecker implements StepChecker {
 
   *check(step: Step): Iterable<string> {
     this.#view = step.after
+    this.#writers.look(step.before, step.after)
     for (const volume of listVolumeSteps(step)) {
       const isNew = ({ epoch }: KeptCopy): boolean =>
         !volume.before?.copies.some((each) => each.epoch === epoch)
@@ -110,9 +113,11 @@ export class VolumeDataChecker implements StepChecker {
     return this.#setBack.has(volumeId)
   }
 
-  /** Checks a container that is about to start with a copy (rules V2 and V3). */
+  /** Checks a container that is about to start with a copy (rules V2, V3 and V8). */
   starts(host: VolumeHost, mounted: Mounted): void {
     const { task, copy } = mounted
+    for (const problem of this.#writers.checkStart(mounted, host.listMounted()))
+      this.#world.violation(problem)
     const volume = this.#findJudged(mounted)
     if (volume === undefined) return
     const isCurrent = copy.volumeId === volume.id && copy.epoch === volume.epoch
@@ -222,8 +227,7 @@ export class VolumeDataChecker implements StepChecker {
     if (error !== '') return
     if (cause === 'drain') this.#world.reached('volumes drained')
     if (cause === 'schedule') this.#world.reached('backups on schedule')
-    if (cause === 'lost-home')
-      this.#world.reached(kind === 'promote' ? 'volumes failed over' : 'volumes followed tasks')
+    if (cause === 'lost-home') this.#world.reached('volumes failed over')
     if (kind === 'backup' && this.#torn.has(snapshot))
       yield `V6: tasks wrote to volume ${volume.id} while a backup read its files`
   }

@@ -170,7 +170,7 @@ function drawUpdate(
     monitorMs: draw(500, 1_000, 5_000),
     failureAction: draw('pause', 'continue', last),
     maxFailureRatio: draw(0, 0, 0.5),
-    order: draw('stop-first', 'start-first'),
+    order: draw('unset', 'stop-first', 'start-first'),
   }
 }
 
