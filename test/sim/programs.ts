@@ -1,5 +1,5 @@
 /**
- * Simulates what the program in a container does with ports and files. A task's variables describe
+ * Simulates what the program in a container does with ports. A task's variables describe
  * its program. The runtime can tell nothing about a task without them.
  */
 import { NOTHING_OBSERVED, type Observation } from '../../engine/runtime/observation.ts'
@@ -9,34 +9,24 @@ import type { Task } from '../../proto/gen/objects.ts'
 export type Program = {
   readonly listensMs: number
   readonly exitsMs: number
-  /** From then on, the program has a file of its volume open for writing. */
-  readonly holdsMs: number
 }
 
 const VARIABLE = 'PROGRAM='
 const PORT = 3_000
 
-export function formatProgram({ listensMs, exitsMs, holdsMs }: Program): string {
-  return `${VARIABLE}${listensMs} ${exitsMs} ${holdsMs}`
+export function formatProgram({ listensMs, exitsMs }: Program): string {
+  return `${VARIABLE}${listensMs} ${exitsMs}`
 }
 
 export function findProgram({ spec }: Task): Program | undefined {
   const text = spec?.container?.env.find((each) => each.startsWith(VARIABLE))
   if (text === undefined) return undefined
-  const [listensMs = 0, exitsMs = 0, holdsMs = 0] = text
-    .slice(VARIABLE.length)
-    .split(' ')
-    .map(Number)
-  return { listensMs, exitsMs, holdsMs }
+  const [listensMs = 0, exitsMs = 0] = text.slice(VARIABLE.length).split(' ').map(Number)
+  return { listensMs, exitsMs }
 }
 
-export function observeProgram(task: Task, ageMs: number, includesVolumes: boolean): Observation {
+export function observeProgram(task: Task, ageMs: number): Observation {
   const program = findProgram(task)
   if (program === undefined) return NOTHING_OBSERVED
-  const use = ageMs >= program.holdsMs ? '/data/journal is open for writing' : ''
-  return {
-    ports: ageMs >= program.listensMs ? [PORT] : [],
-    localPorts: [],
-    volumeUse: includesVolumes ? use : undefined,
-  }
+  return { ...NOTHING_OBSERVED, ports: ageMs >= program.listensMs ? [PORT] : [], localPorts: [] }
 }

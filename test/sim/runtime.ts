@@ -176,9 +176,9 @@ export class SimRuntime {
     return state === 'running' ? this.#schedule.nowMs - startedMs : undefined
   }
 
-  observe({ task, includesVolumes }: Look): Observation | undefined {
+  observe({ task }: Look): Observation | undefined {
     const ageMs = this.findAgeMs(task.id)
-    return ageMs === undefined ? undefined : observeProgram(task, ageMs, includesVolumes)
+    return ageMs === undefined ? undefined : observeProgram(task, ageMs)
   }
 
   get size(): number {

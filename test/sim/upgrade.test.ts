@@ -38,7 +38,9 @@ const SPECS = [
 const TASKS = 8
 
 function listRunning(world: World): readonly string[] {
-  return [...world.nodes.values()].flatMap(({ runtime }) => runtime.listRunning().map(({ id }) => id))
+  return [...world.nodes.values()].flatMap(({ runtime }) =>
+    runtime.listRunning().map(({ id }) => id),
+  )
 }
 
 test.for([
