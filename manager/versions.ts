@@ -4,7 +4,7 @@
  */
 
 import { SwarmError } from '../lib/errors.ts'
-import { migrate } from '../migrations/store/migrate.ts'
+import { migrate, migrateEarly } from '../migrations/store/migrate.ts'
 import { CLUSTER_VERSION, isTooOld } from './model/cluster-version.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
@@ -16,11 +16,12 @@ import type { View } from './store/view.ts'
  * A manager that is too old does not count. So the data of a stopped swarm is converted before any
  * control loop reads it, and such a manager ends with the advice to upgrade it if it still runs.
  */
-export function reconcileVersions({ view, random }: Round): Outcome {
+export function reconcileVersions({ view, changed, random }: Round): Outcome {
   const isAgreed = [...view.nodes.by('manager', 'manager')].every(
     ({ description }) => isTooOld(description) || (description?.version ?? 0) >= CLUSTER_VERSION,
   )
-  return { changes: isAgreed ? migrate(view, random) : [], nextMs: undefined }
+  if (isAgreed) return { changes: migrate(view, random), nextMs: undefined }
+  return { changes: changed.all ? migrateEarly(view) : [], nextMs: undefined }
 }
 
 /**

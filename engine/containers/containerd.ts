@@ -17,7 +17,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { MEASURE_MS } from '../../rules/data/leftovers.ts'
 import { LOG_DRIVERS } from '../../rules/log-driver.ts'
 import { newWarningReasons } from '../../rules/reasons/codes.ts'
-import { cleanRecords } from '../containerd/clean-records.ts'
+import { cleanRecords } from '../../migrations/containerd/clean-records.ts'
 import {
   type ContainerdClient,
   inNamespace,

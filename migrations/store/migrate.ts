@@ -14,12 +14,14 @@ import type { Change } from '../../manager/store/change.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import { markPresentBuilders } from './builders.ts'
+import { addReasonCodes } from './reasons.ts'
 import { migrateServices } from './services.ts'
 import { migrateProduction, migrateVolumes } from './volumes.ts'
 
 /** Each step converts the data of the versions below its number, and sees the earlier steps' work. */
 const STEPS: readonly (readonly [number, (view: View) => readonly Change[]])[] = [
   [5, markPresentBuilders],
+  [8, addReasonCodes],
   [8, migrateServices],
   [8, migrateVolumes],
 ]
@@ -31,8 +33,15 @@ export function migrate(view: View, random: Random): readonly Change[] {
   const draft = new Draft(view)
   for (const [version, step] of STEPS)
     if (cluster.clusterVersion < version) draft.apply(step(draft.view))
+  const [converted = cluster] = draft.view.clusters.list()
   const production =
     cluster.clusterVersion < 8 ? migrateProduction(cluster, random) : cluster.production
-  const object = { ...cluster, production, clusterVersion: CLUSTER_VERSION }
+  const object = { ...converted, production, clusterVersion: CLUSTER_VERSION }
   return [...draft.changes, { kind: 'update', table: 'clusters', object }]
+}
+
+/** Returns the changes that need not wait for the last manager, because the previous version reads them. */
+export function migrateEarly(view: View): readonly Change[] {
+  const [cluster] = view.clusters.list()
+  return cluster !== undefined && cluster.clusterVersion < 8 ? addReasonCodes(view) : []
 }

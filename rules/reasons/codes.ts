@@ -1,12 +1,11 @@
 /**
  * Stores reason codes beside a message, and reads them. Code decides by these codes, never by the
- * words. A text without valid codes is looked up in `released-sentences.ts`.
+ * words.
  */
 
 import { crc32c } from '../../lib/crc32c.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { StoredReason } from '../../proto/gen/reasons.ts'
-import { RELEASED_SENTENCES } from './released-sentences.ts'
 
 /** The codes of `UpdateStatus.message`. */
 type UpdateCode =
@@ -109,9 +108,6 @@ export type Coded = CodedMessage | CodedError | CodedNote | CodedChanges
 type Codes = readonly ReasonCode[]
 
 const THROWN_CODES = [...AGENT_CODES, 'refused-configuration'] as const
-const SENTENCES: ReadonlyMap<string, RegExp> = new Map(
-  Object.values(RELEASED_SENTENCES).flatMap((patterns) => Object.entries(patterns)),
-)
 const encoder = new TextEncoder()
 
 export function newMessage(message: string, codes: Codes = [], detail = ''): CodedMessage {
@@ -156,13 +152,10 @@ export function hasReason(coded: Coded | undefined, code: ReasonCode): boolean {
 
 /** Returns what the text is about, such as a path. Returns undefined if the code does not apply. */
 export function findDetail(coded: Coded | undefined, code: ReasonCode): string | undefined {
-  if (coded === undefined) return undefined
-  const { reason } = coded
-  const text = textOf(coded)
-  if (reason !== undefined && reason.textChecksum === checksumOf(text))
-    return reason.codes.includes(code) ? reason.detail : undefined
-  const match = SENTENCES.get(code)?.exec(text)
-  return match ? (match[1] ?? '') : undefined
+  if (coded?.reason === undefined) return undefined
+  const { codes, textChecksum, detail } = coded.reason
+  // A writer that replaces the text and forgets the codes must not leave their meaning behind.
+  return codes.includes(code) && textChecksum === checksumOf(textOf(coded)) ? detail : undefined
 }
 
 /** Returns those of the codes that apply, so that a longer or shorter text can keep them. */
@@ -199,13 +192,14 @@ export function findHold(following: CodedNote): 'update' | 'failure' | 'nothing'
   return hasReason(following, 'held-by-failure') ? 'failure' : 'nothing'
 }
 
-function textOf(coded: Coded): string {
+/** Returns the text to which the codes belong. */
+export function textOf(coded: Coded): string {
   // A task has an error and a message, and its codes belong to the error.
   if ('error' in coded) return coded.error
   if ('message' in coded) return coded.message
   return 'note' in coded ? coded.note : coded.changes.join('\n')
 }
 
-function checksumOf(text: string): number {
+export function checksumOf(text: string): number {
   return crc32c(encoder.encode(text))
 }

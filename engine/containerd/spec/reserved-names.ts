@@ -2,7 +2,7 @@
  * Decides which names of users' labels and annotations may reach containerd and runc. These programs
  * run as root and take some names as instructions, and tsswarm keeps a container's state in labels
  * too. `engine/containerd/labels.ts` and `spec.ts` apply the rules to new containers, and
- * `engine/containerd/clean-records.ts` applies them to existing ones.
+ * `migrations/containerd/clean-records.ts` applies them to existing ones.
  */
 
 /**

@@ -5,9 +5,9 @@ import { silentLog } from '../../lib/log.ts'
 import { type Container, emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { cleanRecords } from './clean-records.ts'
-import type { ContainerdClient } from './client.ts'
-import { specOf } from './container-records.ts'
-import { EXIT_LABEL, LABELS_EXTENSION, STARTED_LABEL } from './labels.ts'
+import type { ContainerdClient } from '../../engine/containerd/client.ts'
+import { specOf } from '../../engine/containerd/container-records.ts'
+import { EXIT_LABEL, LABELS_EXTENSION, STARTED_LABEL } from '../../engine/containerd/labels.ts'
 
 type Labels = Readonly<Record<string, string>>
 type Update = { readonly container: Container; readonly updateMask: { readonly paths: string[] } }
