@@ -48,7 +48,9 @@ test.each([
 
 test('only the migrations and the central check ask for a version', () => {
   const found = [...listSources(), ...listDashboardSources()]
-    .filter(({ path }) => !['*.test.ts', 'test', 'bench', ...CENTRAL].some((each) => isUnder(path, each)))
+    .filter(
+      ({ path }) => !['*.test.ts', 'test', 'bench', ...CENTRAL].some((each) => isUnder(path, each)),
+    )
     .filter(({ text }) => QUESTION.test(text))
 
   expect(found.map(({ path }) => path).sort()).toEqual(Object.keys(CARRIERS))

@@ -12,12 +12,12 @@ import { isCode, SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
 import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
+import { cleanRecords } from '../../migrations/containerd/clean-records.ts'
 import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { MEASURE_MS } from '../../rules/data/leftovers.ts'
 import { LOG_DRIVERS } from '../../rules/log-driver.ts'
 import { newWarningReasons } from '../../rules/reasons/codes.ts'
-import { cleanRecords } from '../../migrations/containerd/clean-records.ts'
 import {
   type ContainerdClient,
   inNamespace,

@@ -1,13 +1,13 @@
 /** Tests that reserved names leave the records of older versions. A stub stands in for containerd. */
 import { expect, test } from 'vitest'
+import type { ContainerdClient } from '../../engine/containerd/client.ts'
+import { specOf } from '../../engine/containerd/container-records.ts'
+import { EXIT_LABEL, LABELS_EXTENSION, STARTED_LABEL } from '../../engine/containerd/labels.ts'
 import { TASK_ID_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog } from '../../lib/log.ts'
 import { type Container, emptyContainer } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { cleanRecords } from './clean-records.ts'
-import type { ContainerdClient } from '../../engine/containerd/client.ts'
-import { specOf } from '../../engine/containerd/container-records.ts'
-import { EXIT_LABEL, LABELS_EXTENSION, STARTED_LABEL } from '../../engine/containerd/labels.ts'
 
 type Labels = Readonly<Record<string, string>>
 type Update = { readonly container: Container; readonly updateMask: { readonly paths: string[] } }

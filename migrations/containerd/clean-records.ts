@@ -3,13 +3,18 @@
  * versions copied them there. This runs before the daemon reads any record. `inspect` is not
  * affected, because it shows the container's specification.
  */
-import type { Log } from '../../lib/log.ts'
-import type { Container } from '../../proto/gen/containerd/containers.ts'
+
 import { type ContainerdClient, inNamespace } from '../../engine/containerd/client.ts'
 import { findSpec, listRecords, setLabels } from '../../engine/containerd/container-records.ts'
-import { CONTAINER_FILTERS, findAllLabels, listForeignLabels } from '../../engine/containerd/labels.ts'
+import {
+  CONTAINER_FILTERS,
+  findAllLabels,
+  listForeignLabels,
+} from '../../engine/containerd/labels.ts'
 import { encodeSpec } from '../../engine/containerd/spec/oci.ts'
 import { isPlainAnnotation } from '../../engine/containerd/spec/reserved-names.ts'
+import type { Log } from '../../lib/log.ts'
+import type { Container } from '../../proto/gen/containerd/containers.ts'
 
 /** Cleans all records. A record that cannot be changed is logged, and tried again at the next start. */
 export async function cleanRecords(client: ContainerdClient, log: Log): Promise<void> {

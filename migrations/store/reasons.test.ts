@@ -1,10 +1,24 @@
 /** Tests that the sentences of the released versions, which are copied from their commits, get codes. */
 import { expect, test } from 'vitest'
-import { emptyBackupRun, emptyBackupRunResult, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
+import {
+  emptyBackupRun,
+  emptyBackupRunResult,
+  emptyBackupSchedule,
+} from '../../proto/gen/backup-schedule.ts'
 import { emptyFollowing } from '../../proto/gen/following.ts'
 import { emptyRevision, emptyStack, emptyUpdateStatus } from '../../proto/gen/objects.ts'
-import { emptySwarmVolume, emptyVolumeOperation, emptyVolumeOutcome } from '../../proto/gen/volumes.ts'
-import { type Coded, findDetail, hasReason, newError, type ReasonCode } from '../../rules/reasons/codes.ts'
+import {
+  emptySwarmVolume,
+  emptyVolumeOperation,
+  emptyVolumeOutcome,
+} from '../../proto/gen/volumes.ts'
+import {
+  type Coded,
+  findDetail,
+  hasReason,
+  newError,
+  type ReasonCode,
+} from '../../rules/reasons/codes.ts'
 import { applyTo, cluster, node, service, storeWith, task } from '../../test/build.ts'
 import { migrateEarly } from './migrate.ts'
 import { addReasonCodes } from './reasons.ts'
@@ -126,7 +140,9 @@ function migrateText(text: string): Readonly<Record<Kind, readonly (Coded | unde
   const history = [{ ...emptyRevision, changes: text.split('\n') }]
   const failed = { ...emptyBackupRun, result: { ...emptyBackupRunResult, error: text } }
   const store = storeWith({
-    clusters: [{ ...cluster({ clusterVersion: 7 }), backupSchedule: { ...emptyBackupSchedule, failed } }],
+    clusters: [
+      { ...cluster({ clusterVersion: 7 }), backupSchedule: { ...emptyBackupSchedule, failed } },
+    ],
     nodes: [node({ id: 'x', status: { message: text } })],
     tasks: [task({ id: 'x', status: { error: text } })],
     services: [
