@@ -6,6 +6,8 @@
  * Lists, maps, byte arrays and tagged unions replace the default instead of being merged with it.
  * Objects are frozen, so modifying one throws. `storeWith` creates a store that contains the given
  * objects.
+ *
+ * A node, service or task with a well-known message gets the reason codes that its writer would give.
  */
 
 import type { PublishedPort } from '../engine/network/published.ts'
@@ -14,6 +16,7 @@ import type { Change } from '../manager/store/change.ts'
 import { newEntry } from '../manager/store/entry.ts'
 import { Store } from '../manager/store/store.ts'
 import type { Tables } from '../manager/store/view.ts'
+import { toCodedNode, toCodedService, toCodedTask } from '../migrations/store/reasons.ts'
 import {
   emptyLoginSpec,
   emptyRegistryLogin,
@@ -104,22 +107,28 @@ export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort 
 /** Returns a ready worker with 4 CPUs and 8 GiB of memory. The hostname defaults to the id. */
 export function node(part: Part<Node> = {}): Node {
   const id = part.id ?? 'node1'
-  return build(NODE, NODE_DEFAULT, [
-    { id, description: { hostname: id }, certificateRole: part.spec?.role ?? 'worker' },
-    part,
-  ])
+  return toCodedNode(
+    build(NODE, NODE_DEFAULT, [
+      { id, description: { hostname: id }, certificateRole: part.spec?.role ?? 'worker' },
+      part,
+    ]),
+  )
 }
 
 /** Returns a replicated service with one replica. The name defaults to the id. */
 export function service(part: Part<Service> = {}): Service {
   const id = part.id ?? 'service1'
-  return build(SERVICE, SERVICE_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part])
+  return toCodedService(
+    build(SERVICE, SERVICE_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part]),
+  )
 }
 
 /** Returns a new task in slot 1 of `service1`, with desired state running and no node. */
 export function task(part: Part<Task> = {}): Task {
   const name = part.serviceId ?? 'service1'
-  return build(TASK, TASK_DEFAULT, [{ serviceId: name, serviceAnnotations: { name } }, part])
+  return toCodedTask(
+    build(TASK, TASK_DEFAULT, [{ serviceId: name, serviceAnnotations: { name } }, part]),
+  )
 }
 
 /** Returns a cluster named `default`, with default settings and no certificates. */

@@ -6,7 +6,15 @@ import {
   emptyBackupSchedule,
 } from '../../proto/gen/backup-schedule.ts'
 import { emptyFollowing } from '../../proto/gen/following.ts'
-import { emptyRevision, emptyStack, emptyUpdateStatus } from '../../proto/gen/objects.ts'
+import {
+  emptyNodeDescription,
+  emptyNodeStatus,
+  emptyRevision,
+  emptyRouterStatus,
+  emptyStack,
+  emptyTaskStatus,
+  emptyUpdateStatus,
+} from '../../proto/gen/objects.ts'
 import {
   emptySwarmVolume,
   emptyVolumeOperation,
@@ -23,7 +31,7 @@ import { applyTo, cluster, node, service, storeWith, task } from '../../test/bui
 import { migrateEarly } from './migrate.ts'
 import { addReasonCodes } from './reasons.ts'
 
-type Kind = 'update' | 'node' | 'task' | 'revision' | 'operation' | 'following'
+type Kind = 'update' | 'node' | 'task' | 'revision' | 'router' | 'operation' | 'following'
 /** A sentence, and the detail of each code that it has. */
 type Case = readonly [string, Readonly<Partial<Record<ReasonCode, string>>>]
 
@@ -123,6 +131,20 @@ const RELEASED: Readonly<Record<Kind, readonly Case[]>> = {
     ['replicas 1 -> 3', { 'only-scaled': '' }],
     ['replicas 1 -> 3\nenv PORT', {}],
   ],
+  router: [
+    [
+      'HAProxy refuses the configuration, so changes of routes have no effect: bad line',
+      { 'refused-configuration': '' },
+    ],
+    [
+      'route "a.test/" is not served: another service has it (and 2 more)',
+      { 'refused-route': 'a.test/' },
+    ],
+    [
+      'HAProxy refuses the certificate of a.test: replace it (key too small)',
+      { 'refused-certificate': 'a.test' },
+    ],
+  ],
   operation: [
     ['it was cancelled', { cancelled: '' }],
     ['the copy would take longer than a shutdown can wait', { 'too-slow': '' }],
@@ -143,8 +165,14 @@ function migrateText(text: string): Readonly<Record<Kind, readonly (Coded | unde
     clusters: [
       { ...cluster({ clusterVersion: 7 }), backupSchedule: { ...emptyBackupSchedule, failed } },
     ],
-    nodes: [node({ id: 'x', status: { message: text } })],
-    tasks: [task({ id: 'x', status: { error: text } })],
+    nodes: [
+      {
+        ...node({ id: 'x' }),
+        status: { ...emptyNodeStatus, message: text },
+        description: { ...emptyNodeDescription, router: { ...emptyRouterStatus, error: text } },
+      },
+    ],
+    tasks: [{ ...task({ id: 'x' }), status: { ...emptyTaskStatus, error: text } }],
     services: [
       {
         ...service({ id: 'x' }),
@@ -172,12 +200,13 @@ function migrateText(text: string): Readonly<Record<Kind, readonly (Coded | unde
     node: [nodes.get('x')?.status],
     task: [tasks.get('x')?.status],
     revision: [services.get('x')?.history[0], stacks.get('x')?.history[0]],
+    router: [nodes.get('x')?.description?.router],
     operation: [volumes.get('x')?.operation, volumes.get('x')?.outcomes[0], backup],
     following: [services.get('x')?.following],
   }
 }
 
-test.each<Kind>(['update', 'node', 'task', 'revision', 'operation', 'following'])(
+test.each<Kind>(['update', 'node', 'task', 'revision', 'router', 'operation', 'following'])(
   'the released sentences of a %s get their codes',
   (kind) => {
     for (const [text, details] of RELEASED[kind])
@@ -189,10 +218,16 @@ test.each<Kind>(['update', 'node', 'task', 'revision', 'operation', 'following']
 )
 
 test('valid codes stay, and those of a replaced text give way', () => {
-  const said = newError('unhealthy container: a worker was OOM killed', ['unhealthy'])
+  const said = {
+    ...emptyTaskStatus,
+    ...newError('unhealthy container: a worker was OOM killed', ['unhealthy']),
+  }
   const replaced = { ...said, error: 'bind source path does not exist: /srv' }
   const store = storeWith({
-    tasks: [task({ id: 'kept', status: said }), task({ id: 'replaced', status: replaced })],
+    tasks: [
+      { ...task({ id: 'kept' }), status: said },
+      { ...task({ id: 'replaced' }), status: replaced },
+    ],
   })
 
   applyTo(store, addReasonCodes(store.view()))

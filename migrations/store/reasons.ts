@@ -1,11 +1,12 @@
 /**
  * Gives reason codes to the texts of the versions that stored none. The patterns are frozen: they do
  * not follow a change of wording, and a new code needs none. The first group of a pattern is the
- * detail of the reason. A node reports its warnings and its router again, so these need no patterns.
+ * detail of the reason. A node reports its warnings again, so they need no patterns.
  */
 import { isEqual } from '../../lib/equal.ts'
-import type { Change } from '../../manager/store/change.ts'
-import type { Tables, View } from '../../manager/store/view.ts'
+import type { Change, Put } from '../../manager/store/change.ts'
+import type { Tables, TableViews, View } from '../../manager/store/view.ts'
+import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { type Coded, checksumOf, type ReasonCode, textOf } from '../../rules/reasons/codes.ts'
 
 /** The patterns by the kind of object that has the text, and by their code. */
@@ -56,6 +57,11 @@ const SENTENCES = {
     rollback: /^rollback(?:$|\n| to )/,
     'only-scaled': /^replicas .*$/,
   },
+  router: {
+    'refused-configuration': /^HAProxy refuses the configuration/,
+    'refused-route': /^route "([^"]*)"/,
+    'refused-certificate': /the certificate of (\S+):/,
+  },
   operation: {
     cancelled: /^it was cancelled$/,
     'too-slow': /^the copy would take longer than a shutdown can wait$/,
@@ -68,32 +74,20 @@ const SENTENCES = {
 } as const satisfies Readonly<Record<string, Partial<Record<ReasonCode, RegExp>>>>
 
 export function addReasonCodes(view: View): readonly Change[] {
-  const convert = <K extends keyof Tables>(table: K, toCoded: (object: Tables[K]) => Tables[K]) =>
-    [...view[table].list()].flatMap((before) => {
-      const object = toCoded(before)
-      return isEqual(object, before) ? [] : [{ kind: 'update', table, object } as const]
-    })
   return [
-    ...convert('nodes', (node) => ({ ...node, status: node.status && code(node.status, 'node') })),
-    ...convert('tasks', (task) =>
-      task.status?.error ? { ...task, status: code(task.status, 'task') } : task,
-    ),
-    ...convert('services', ({ updateStatus, following, history, ...rest }) => ({
-      ...rest,
-      updateStatus: updateStatus && code(updateStatus, 'update'),
-      following: following && code(following, 'following'),
-      history: history.map((revision) => code(revision, 'revision')),
-    })),
-    ...convert('stacks', (stack) => ({
+    ...convert(view, 'nodes', toCodedNode),
+    ...convert(view, 'tasks', toCodedTask),
+    ...convert(view, 'services', toCodedService),
+    ...convert(view, 'stacks', (stack) => ({
       ...stack,
       history: stack.history.map((revision) => code(revision, 'revision')),
     })),
-    ...convert('volumes', ({ operation, outcomes, ...rest }) => ({
-      ...rest,
-      operation: operation && code(operation, 'operation'),
-      outcomes: outcomes.map((outcome) => code(outcome, 'operation')),
+    ...convert(view, 'volumes', (volume) => ({
+      ...volume,
+      operation: volume.operation && code(volume.operation, 'operation'),
+      outcomes: volume.outcomes.map((outcome) => code(outcome, 'operation')),
     })),
-    ...convert('clusters', (cluster) => {
+    ...convert(view, 'clusters', (cluster) => {
       const { backupSchedule } = cluster
       if (backupSchedule?.failed?.result === undefined) return cluster
       const result = code(backupSchedule.failed.result, 'operation')
@@ -101,6 +95,41 @@ export function addReasonCodes(view: View): readonly Change[] {
       return { ...cluster, backupSchedule: { ...backupSchedule, failed } }
     }),
   ]
+}
+
+export function toCodedNode(node: Node): Node {
+  const { status, description } = node
+  const router = description?.router && code(description.router, 'router')
+  return {
+    ...node,
+    status: status && code(status, 'node'),
+    description: description && { ...description, router },
+  }
+}
+
+export function toCodedTask(task: Task): Task {
+  return task.status?.error ? { ...task, status: code(task.status, 'task') } : task
+}
+
+export function toCodedService(service: Service): Service {
+  const { updateStatus, following, history } = service
+  return {
+    ...service,
+    updateStatus: updateStatus && code(updateStatus, 'update'),
+    following: following && code(following, 'following'),
+    history: history.map((revision) => code(revision, 'revision')),
+  }
+}
+
+function convert<K extends keyof Tables>(
+  view: TableViews,
+  table: K,
+  toCoded: (object: Tables[K]) => Tables[K],
+): readonly Put<K>[] {
+  return [...view[table].list()].flatMap((before) => {
+    const object = toCoded(before)
+    return isEqual(object, before) ? [] : [{ kind: 'update', table, object }]
+  })
 }
 
 /** An older version may have replaced a text and kept its codes, whose checksum is then wrong. */

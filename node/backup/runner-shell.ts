@@ -1,6 +1,6 @@
 /** Runs the `BackupRunner` while this node is a manager, and carries out its writes and backups. */
 
-import type { NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
+import type { SwarmBackups } from '../../api/backup/swarm-backups.ts'
 import type { StoredSwarmBackups, SwarmFile } from '../../engine/volumes/backup/backups.ts'
 import { parsePassword } from '../../engine/volumes/backup/credentials.ts'
 import { messageOf } from '../../lib/errors.ts'
@@ -103,7 +103,7 @@ export class RunnerShell implements LoopPart {
     const open = async (): Promise<SwarmFile> => {
       const made = await files.create(password, AbortSignal.any([signal, over.signal]))
       missingImages = made.catalog.missingImages.map(({ name }) => name).join(', ')
-      return toSwarmFile(made)
+      return { blobs: made.catalog.blobs, readStart: made.readStart, readBlobs: made.readBlobs }
     }
     // An earlier backup may hold the only copy of an image that is missing now.
     const findRetention = () => (missingImages === '' ? keep : undefined)
@@ -113,8 +113,4 @@ export class RunnerShell implements LoopPart {
       .finally(() => over.abort())
     return { snapshot, bytes, ...newError(''), missingImages, isChecked: checks, place }
   }
-}
-
-export function toSwarmFile({ catalog, readStart, readBlobs }: NewBackup): SwarmFile {
-  return { blobs: catalog.blobs, readStart, readBlobs }
 }

@@ -323,15 +323,16 @@ describe('the swarm of the last release with production settings', () => {
     expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(toLasting(recorded)))
   })
 
-  test.each(HOSTS)('the timeline on %s has the checkpoint and the backup', async (name) => {
-    const recorded = listObjects(readJson(LAST, 'production-timeline.json'))
+  test.each(HOSTS)('the timeline on %s has the deployments and the checkpoint', async (name) => {
+    // Backups are listed from their repository, which `released-backup.test.ts` opens.
+    const recorded = listObjects(readJson(LAST, 'production-timeline.json')).filter(
+      ({ Kind }) => Kind !== 'backup',
+    )
 
     const timeline = await get(name, '/tsswarm/v1/stacks/safe/timeline')
 
-    expect(recorded.map(({ Kind }) => Kind)).toEqual(
-      expect.arrayContaining(['checkpoint', 'backup']),
-    )
-    expect(member(timeline, 'Entries')).toEqual(expect.arrayContaining([...recorded]))
+    expect(recorded.map(({ Kind }) => Kind)).toContain('checkpoint')
+    expect(member(timeline, 'Entries')).toEqual(expect.arrayContaining(recorded))
   })
 
   test('the preview keeps its copy of the data, and its expiry', () => {
