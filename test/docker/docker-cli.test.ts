@@ -135,6 +135,25 @@ describe('docker', needing(findDockerInput()), () => {
     expect(await docker('service ls -q')).toBe('')
   })
 
+  test.each([
+    ['', 'start-first rollback start-first pause'],
+    ['--mount source=data,target=/data ', 'stop-first rollback stop-first pause'],
+    [
+      '--update-order stop-first --update-failure-action pause --rollback-order stop-first ',
+      'stop-first pause stop-first pause',
+    ],
+  ])('service inspect shows how a service with "%s" is updated', async (flags, shown) => {
+    const format = ['Update', 'Rollback'].map(
+      (kind) => `{{with .Spec.${kind}Config}}{{.Order}} {{.FailureAction}}{{end}}`,
+    )
+    await docker(`service create -d --name own ${flags}nginx`)
+
+    const inspected = await docker('service inspect own', '--format', format.join(' '))
+
+    await docker('service rm own')
+    expect(inspected).toBe(shown)
+  })
+
   test('service create on the host network, and as a global service', async () => {
     await docker('service create -d --name host --network host --mode global nginx')
 

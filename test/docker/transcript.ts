@@ -96,6 +96,12 @@ export function formatSteps(steps: readonly Step[]): string {
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 
+/** The Engine's defaults for updates, in JSON and in text, each with tsswarm's default. */
+const OWN_DEFAULTS: readonly (readonly [RegExp, string])[] = [
+  [/(?<=Config\.Order: "|(?:Update|Rollback) order: +)stop-first/, 'start-first'],
+  [/(?<=UpdateConfig\.FailureAction: "|On failure:\s+)pause/, 'rollback'],
+]
+
 /**
  * Returns the output that a recorded command must produce when the given docker CLI version runs it
  * against tsswarm.
@@ -110,6 +116,23 @@ export function expectedOf(
   let lines = step.others.get(version) ?? step.output
   for (const difference of differences)
     lines = lines.flatMap((line) => withDifference(line, difference))
+  return lines
+}
+
+/**
+ * Returns the Engine's output with tsswarm's defaults for updates, wherever `shown` has those or omits
+ * the setting. The Engine prints its defaults like stated values, so `docker-cli.test.ts` checks which
+ * service gets which.
+ */
+export function withOwnDefaults(expected: Output, shown: Output): Output {
+  const lines: string[] = []
+  for (const line of expected) {
+    const [pattern, own] = OWN_DEFAULTS.find(([each]) => each.test(line)) ?? []
+    const other = shown[lines.length]
+    if (pattern === undefined || own === undefined || other === line) lines.push(line)
+    else if (other === line.replace(pattern, own)) lines.push(other)
+    else if (!line.includes('Config.')) lines.push(line)
+  }
   return lines
 }
 

@@ -16,6 +16,7 @@ import {
   parseTranscript,
   type Step,
   type Transcript,
+  withOwnDefaults,
 } from './transcript.ts'
 
 const FOLDER = join(import.meta.dirname, 'transcripts')
@@ -68,8 +69,11 @@ export function expectAsRecorded(
 ): void {
   const withOutput = (step: Step, output: Output): Step => ({ ...step, output, others: new Map() })
   const shown = steps.map((step, at) => withOutput(step, outputs[at] ?? []))
-  const expected = steps.map((step) =>
-    withOutput(step, expectedOf(step, client.version, differences)),
+  const expected = steps.map((step, at) =>
+    withOutput(
+      step,
+      withOwnDefaults(expectedOf(step, client.version, differences), outputs[at] ?? []),
+    ),
   )
   expect(formatSteps(shown)).toBe(formatSteps(expected))
 }

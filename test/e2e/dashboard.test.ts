@@ -576,12 +576,12 @@ volumes:
     await lookTwice('stack-protection')
     await visit('cluster')
     const protection = page.getByRole('region', { name: 'Protection' })
-    await expectText(protection, /production settings off.*cafe_web/s)
+    await expectText(protection, /mirrors and checkpoints off.*cafe_web/s)
     await lookTwice('home-protection')
 
-    await protection.getByText('Production settings and the recovery file').click()
+    await protection.getByText('Mirrors, backups and the recovery file').click()
 
-    await expectText(protection, /only on the command line:\s+tsswarm swarm update --production/)
+    await expectText(protection, /only on the command line:\s+tsswarm swarm update --backup-to/)
     await protection.getByText('tsswarm backup recovery-file').scrollIntoViewIfNeeded()
     await lookTwice('home-production')
     const statuses = await page.evaluate(`import("/ui/data/api.js").then(({ call }) =>

@@ -15,7 +15,14 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { Host } from '../../deploy/quickstart/cluster.ts'
 import { listDifferences } from '../docker/differences.ts'
 import { Engines, newImageArchive } from '../docker/engines.ts'
-import { appliesTo, expectedOf, newOutput, type Output, type Step } from '../docker/transcript.ts'
+import {
+  appliesTo,
+  expectedOf,
+  newOutput,
+  type Output,
+  type Step,
+  withOwnDefaults,
+} from '../docker/transcript.ts'
 import { differences } from '../docker/transcripts.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
 import { installSdkPackages, SDK } from './sdk-packages.ts'
@@ -150,7 +157,7 @@ describe('SDK programs using', () => {
 
     const step: Step = { remarks: [], command: name, output, others: new Map() }
     steps.push(step)
-    expect(own).toEqual(expectedOf(step, '', ALL_DIFFERENCES))
+    expect(own).toEqual(withOwnDefaults(expectedOf(step, '', ALL_DIFFERENCES), own))
   })
 
   test('every difference in docs/docker-differences.md occurs in JavaScript or Python', () => {

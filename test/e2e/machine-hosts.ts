@@ -22,6 +22,12 @@ import { firstLine, ip } from './namespaces.ts'
 import { newCgroup, removeCgroupTree, SYSTEMD_HOST } from './systemd-host.ts'
 
 export const PASSWORD = ` it's "$(secret)" \\n`
+/** What the user types in a terminal. */
+const ANSWERS: readonly (readonly [RegExp, string])[] = [
+  [/\(yes\/no.*\? $/, 'yes'],
+  [/Password for sudo.*: $/, PASSWORD],
+  [/Where should the backups go.*later: /, ''],
+]
 /** `gate` is the jump host for `c`, and has no systemd. */
 const NAMES = ['a', 'b', 'c', 'gate'] as const
 export type Name = (typeof NAMES)[number] | 'd' | 'e'
@@ -247,10 +253,10 @@ export class BareHosts {
       let unanswered = ''
       child.stdout?.on('data', (data) => {
         unanswered += data
-        const question = /\(yes\/no.*\? $|Password for sudo.*: $/.exec(unanswered)?.[0]
-        if (question === undefined) return
+        const [, answer] = ANSWERS.find(([question]) => question.test(unanswered)) ?? []
+        if (answer === undefined) return
         unanswered = ''
-        child.stdin?.write(question.startsWith('Password') ? `${PASSWORD}\r` : 'yes\r')
+        child.stdin?.write(`${answer}\r`)
       })
     })
   }

@@ -93,6 +93,7 @@ test('Create a swarm', async ({ task }) => {
 
   expect(output).toMatch(/^c +deploy@c.example.com +[\d.]+ +Manager +Ready /m)
   expect(output.match(/Ready +Active +(?:Leader|Reachable)/g)).toHaveLength(3)
+  expect(output).toMatch(/Where should the backups go.*nothing is backed up yet: .*--backup-to/s)
   expect(JSON.parse(readContexts()).contexts[0].addresses).toHaveLength(3)
   for (const text of [output, readFileSync(join(hosts.folder, 'b.sudo.log'), 'utf8')])
     expect(text).not.toMatch(/secret|SWMTKN/)
