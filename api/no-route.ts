@@ -37,6 +37,6 @@ export function newNoRouteError(url: string): SwarmError {
   const path = (url.split('?')[0] ?? '').replace(/^\/(?:v\d+\.\d+\/)?/, '')
   const sentence = MESSAGES.find(([pattern]) => pattern.test(path))?.[1]
   return sentence === undefined
-    ? new SwarmError('not-found', 'page not found')
+    ? new SwarmError('not-found', 'page not found', { facts: { isUnknown: true } })
     : new SwarmError('unimplemented', sentence)
 }

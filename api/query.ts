@@ -54,8 +54,7 @@ export function getKnownVersion({
   version,
   headers,
 }: Pick<ApiRequest, 'version' | 'headers'>): number {
-  const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
-  return isOwn ? OWN : version
+  return headers['user-agent'] === 'tsswarm' ? OWN : version
 }
 
 /**

@@ -19,7 +19,7 @@ const TOKEN = { Name: 'ci', Role: 'deploy' }
 
 test.each([
   ['tokens', { ...TOKEN, Stack: ['shop'] }, 'unknown field Stack: use Stacks'],
-  ['tokens', { ...TOKEN, Expires: '1d' }, 'unknown field Expires: use LifetimeSeconds'],
+  ['tokens', { ...TOKEN, ExpiresAt: '2030-01-01T00:00:00Z' }, 'unknown field ExpiresAt'],
   ['stacks/shop', { Plan: true }, 'unknown field Plan: use the query parameter plan'],
   ['stacks/shop', { Expect: 1 }, 'unknown field Expect: use ExpectedRevision'],
   [
@@ -32,16 +32,4 @@ test.each([
     status: 400,
     body: { message },
   })
-})
-
-test('a released operation still ignores a field that resembles none of its own', async () => {
-  const { status } = await client.ask('POST /tsswarm/v1/tokens', { ...TOKEN, Comment: 'for CI' })
-
-  expect(status).toBe(201)
-})
-
-test('a similar field is ignored if the request also has the right one', async () => {
-  const body = { ...TOKEN, Name: 'copy', ExpiresAt: '2030-01-01T00:00:00Z', lifetimeSeconds: 60 }
-
-  expect((await client.ask('POST /tsswarm/v1/tokens', body)).status).toBe(201)
 })

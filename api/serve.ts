@@ -3,7 +3,7 @@ import { refusal } from '../lib/errors.ts'
 import { isObject } from '../lib/json/json.ts'
 import { getStatus, type Operation, OWN_PATH } from '../rules/api/operation.ts'
 import { type Input, type Key, OPERATIONS, type Reply } from '../rules/api/operations.ts'
-import { parse, type Schema, unwrap } from '../rules/api/schema.ts'
+import { newUnknownField, parse, type Schema, unwrap } from '../rules/api/schema.ts'
 import { isSet } from './query.ts'
 import type { ApiRequest } from './request.ts'
 import { type Answer, type Api, done, jsonText, type Route } from './route.ts'
@@ -40,33 +40,31 @@ export function serveRaw<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>
 /** Validates a request, and returns the operation's input. */
 export function readInput<K extends Key>(key: K, ask: ApiRequest): Input<K>
 export function readInput(key: Key, ask: ApiRequest): unknown {
-  const { query, body, isStreamed, ignoresUnknownFields, refusesUnknownParameters }: Operation =
-    OPERATIONS[key]
+  const { query, body, isStreamed, refusesUnknownParameters }: Operation = OPERATIONS[key]
   const fields = query?.entries ?? {}
   for (const name of refusesUnknownParameters ? ask.query.keys() : [])
     if (name !== 'consistency' && !Object.hasOwn(fields, name))
       throw refusal(`unknown parameter ${name}`)
-  if (!isStreamed && (ignoresUnknownFields || !body)) refuseMisspelt(OPERATIONS[key], ask)
+  if (!isStreamed && (!body || unwrap(body).entries)) refuseMisspelt(OPERATIONS[key], ask)
   const given = Object.entries(fields)
     .filter(([name]) => ask.query.has(name))
     .map(([name, field]) => [name, readParameter(ask.query, name, unwrap(field))])
   return Object.assign(
-    { ...ask.params, body: body && parse(body, ask.body ?? {}, ignoresUnknownFields) },
+    { ...ask.params, body: body && parse(body, ask.body ?? {}) },
     query && parse(query, Object.fromEntries(given)),
   )
 }
 
 /**
- * Refuses an unknown field that resembles a field or parameter which the request lacks. If `Stack`
- * were ignored in place of `Stacks`, a token would get all stacks.
+ * Refuses an unknown field that resembles a field or parameter which the request lacks, and names
+ * that one. An operation without a body ignores all other fields.
  */
-function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): void {
+function refuseMisspelt({ query, body }: Operation, ask: ApiRequest): void {
   const known = Object.keys((body && unwrap(body).entries) ?? {})
   const parameters = Object.keys(query?.entries ?? {}).filter((name) => !ask.query.has(name))
   const fields = isObject(ask.body) ? Object.keys(ask.body) : []
   const present = new Set(fields.map((field) => field.toLowerCase()))
   const hints = Object.entries({
-    ...misspelt,
     ...Object.fromEntries(known.map((name) => [name, name])),
     ...Object.fromEntries(parameters.map((name) => [name, `the query parameter ${name}`])),
   })
@@ -77,7 +75,7 @@ function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): 
     if (given.length < STEM_LENGTH_MIN || known.some((name) => name.toLowerCase() === given))
       continue
     const meant = hints.find(({ name }) => name.startsWith(given) || `${name}s` === given)
-    if (meant !== undefined) throw refusal(`unknown field ${field}: use ${meant.hint}`)
+    if (meant !== undefined) throw newUnknownField(`${field}: use ${meant.hint}`)
   }
 }
 

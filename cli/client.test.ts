@@ -4,7 +4,6 @@
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer as createHttpServer } from 'node:http'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -88,24 +87,6 @@ describe('a daemon on TCP', () => {
 
     expect((await runCli(host, ['node', 'ls'], { env })).code).toBe(125)
   })
-})
-
-test('a command for another node is not sent to an older daemon, which would run it locally', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
-  const path = join(folder, 'api.sock')
-  const asked: unknown[] = []
-  const old = createHttpServer(({ method, url }, response) => {
-    asked.push(`${method} ${url}`)
-    response.writeHead(204).end()
-  })
-  await new Promise<void>((resolve) => old.listen(path, resolve))
-
-  const { code, err } = await runCli(`unix://${path}`, ['--node', 'h2', 'volume', 'rm', 'data'])
-
-  old.close()
-  rmSync(folder, { recursive: true })
-  expect([code, asked]).toEqual([1, []])
-  expect(err).toContain('runs an older version')
 })
 
 test('docker commands in daemon errors are rewritten to tsswarm, unless only Docker has them', async () => {

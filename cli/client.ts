@@ -8,9 +8,11 @@ import type { Duplex } from 'node:stream'
 import type { Reason } from '../lib/docker/refusals.ts'
 import { type Code, isCode, SwarmError } from '../lib/errors.ts'
 import { type Json, type JsonObject, parseJson } from '../lib/json/json.ts'
+import { CLIENT_VERSION, CLIENT_VERSION_HEADER } from '../rules/api/client-version.ts'
 import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
 import type { Connector } from './client-connector.ts'
 import type { Endpoint } from './client-endpoint.ts'
+import { checkDaemon } from './daemon-floor.ts'
 import { DaemonRefusal, parseRefusal } from './daemon-refusal.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
 import { readAllText } from './read-all.ts'
@@ -27,10 +29,13 @@ const CODES: ReadonlyMap<number, Code> = new Map([
   [503, 'unavailable'],
 ])
 
-const EXPECTATION_FAILED = 417
 const PASS_MS = 60_000
 const SIGN_IN_CHECK_MS = 3_000
 const URL_LENGTH_MAX = 16 * 1_024
+
+const READS = ['GET', 'HEAD']
+/** The connectors whose daemon has answered, and is not too old. */
+const CHECKED = new WeakSet<Connector>()
 
 /** Jobs and people get their passes here, so these requests need none. */
 const PASS_PATHS = ['/tsswarm/v1/passes', '/tsswarm/v1/sign-in/renew']
@@ -293,7 +298,16 @@ export class Client {
   async #send(method: string, path: string, call: Call): Promise<HttpReply> {
     const { socket, request } = await this.#open(method, path, call)
     closeOnAbort(socket, call.signal)
-    return exchange(socket, request)
+    const reply = await exchange(socket, request)
+    if (path === '/version') return reply
+    try {
+      checkDaemon(this.host, reply)
+    } catch (error) {
+      socket.destroy()
+      throw error
+    }
+    CHECKED.add(this.#connector)
+    return reply
   }
 
   async #open(
@@ -306,6 +320,11 @@ export class Client {
       throw new SwarmError(
         'invalid-argument',
         'a name or filter is too long: a request may have 16 KiB of them',
+      )
+    // A daemon that is too old could misread a change, so its reply to that would come too late.
+    if (!READS.includes(method) && !PASS_PATHS.includes(path) && !CHECKED.has(this.#connector))
+      await readAllText(
+        (await this.#send('GET', '/_ping', { ...(call.signal && { signal: call.signal }) })).body,
       )
     const bearer = PASS_PATHS.includes(path) ? undefined : await this.#findBearer()
     const { socket, endpoint } = await this.#connector.connect(call.signal)
@@ -352,14 +371,11 @@ export class Client {
         // removes any field that an update omits. Without the header, the daemon keeps the fields
         // that Docker clients do not know.
         'User-Agent': 'tsswarm',
+        [CLIENT_VERSION_HEADER]: String(CLIENT_VERSION),
         Host: endpoint.kind === 'tcp' ? `${endpoint.hostname}:${endpoint.port}` : 'tsswarm',
         ...(bearer === undefined ? {} : { Authorization: `Bearer ${bearer}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
-        // The `Tsswarm-Node` header names the node that should handle the request. An older daemon
-        // would ignore that header and run the command on its own node. The client therefore also
-        // sends a custom `Expect` value that only newer daemons know. An older daemon rejects the
-        // request, as HTTP servers do for any unknown `Expect` value.
-        ...(this.node === undefined ? {} : { 'Tsswarm-Node': this.node, Expect: 'tsswarm-node' }),
+        ...(this.node === undefined ? {} : { 'Tsswarm-Node': this.node }),
         ...call.headers,
       },
       body: method === 'POST' ? JSON.stringify(call.body ?? {}) : undefined,
@@ -367,11 +383,6 @@ export class Client {
   }
 
   #refusalOf(status: number, text: string): SwarmError {
-    if (status === EXPECTATION_FAILED)
-      return new SwarmError(
-        'unimplemented',
-        `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or specify the node with --host`,
-      )
     const refusal = parseRefusal(text)
     const hint = refusal.reason === 'tls-only' ? ': set TSSWARM_TOKEN or --tlscert' : ''
     return new DaemonRefusal(CODES.get(status) ?? 'unknown', status, {

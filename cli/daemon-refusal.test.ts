@@ -1,4 +1,4 @@
-/** Tests that the command prefers the fields of a refusal, and still understands released daemons. */
+/** Tests that the command prefers the fields of a refusal, and still understands Docker. */
 import { expect, test } from 'vitest'
 import { parseRefusal } from './daemon-refusal.ts'
 
@@ -10,7 +10,6 @@ test.each([
     { message: 'service a: b', serviceIndex: 1, fault: 'c' },
     { serviceIndex: 1, fault: 'c' },
   ],
-  [{ message: 'service a: volume b: c' }, { service: 'a', volume: 'b', fault: 'c' }],
   [{ message: 'other words' }, {}],
 ])('the refusal %j has the fields %j', (sent, fields) => {
   expect(parseRefusal(JSON.stringify(sent))).toEqual({ message: sent.message, ...fields })

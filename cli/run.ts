@@ -7,6 +7,7 @@ import { Command, CommanderError, Option } from 'commander'
 import { toOwnVersion } from '../lib/docker/engine-version.ts'
 import { messageOf } from '../lib/errors.ts'
 import manifest from '../package.json' with { type: 'json' }
+import { joinAction } from './action-words.ts'
 import { Client, parseConsistency } from './client.ts'
 import { Connector } from './client-connector.ts'
 import { findTarget } from './client-endpoint.ts'
@@ -21,7 +22,6 @@ import {
 } from './command.ts'
 import { ENTRIES, loadEntry } from './command-list.ts'
 import { collectHostFlags, HOST_OPTIONS, isHostFlag } from './host-options.ts'
-import { respell } from './spellings.ts'
 import { escapeControls } from './text/control-characters.ts'
 import { exitCodeOf, USAGE_EXIT_CODE } from './usage-error.ts'
 
@@ -34,7 +34,7 @@ export async function run(args: readonly string[], given: World): Promise<number
   try {
     const found = await loadCommands(asked)
     const at = findOperand(asked, 0) + 1
-    if (found?.isGroup) asked = [...asked.slice(0, at), ...respell(found, asked.slice(at))]
+    if (found?.isGroup) asked = [...asked.slice(0, at), ...joinAction(found, asked.slice(at))]
     spec = found && findSpec(found, asked)
     if (found !== undefined)
       path = ['tsswarm', found.entry.name, ...(found.isGroup && spec ? [spec.name] : [])].join(' ')

@@ -159,6 +159,8 @@ export class ScriptedDaemon {
     this.#folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     this.host = `unix://${join(this.#folder, 'api.sock')}`
     const onRequest: RequestListener = async (request, response) => {
+      // The command checks the daemon's version before its first change.
+      if (request.url === '/_ping') return void response.end('OK')
       const chunks: Buffer[] = []
       try {
         for await (const chunk of request) chunks.push(chunk)
@@ -176,9 +178,7 @@ export class ScriptedDaemon {
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
-    // Some CLI requests have a custom `Expect` header. For those, Node.js emits `checkExpectation`
-    // instead of `request`, so `onRequest` must handle both events.
-    this.#server = createServer(onRequest).on('checkExpectation', onRequest)
+    this.#server = createServer(onRequest)
   }
 
   static async start(answer: (asked: Asked) => Told): Promise<ScriptedDaemon> {

@@ -166,7 +166,6 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
     const { id } = await api.act(() => api.backend.networks.create(config))
     return json({ Id: id, Warning: '' }, 201)
   }
-  // An older leader would store the network without its IPAM driver.
   checkDrivers({ ...spec, driver })
   if (isLocal) return createLocal(api, { ...spec, driver })
   const { state, isManager } = api.backend.local()

@@ -295,7 +295,7 @@ test('the row of a route follows its certificate, the time and its service', () 
 
 test('the warning about an image with one copy ends when a second node has it', () => {
   const nodes = [holder('w1', [buildOf(1)]), holder('w2')]
-  const clusters = [cluster({ clusterVersion: 4 })]
+  const clusters = [cluster()]
   const backend = new TestBackend({ clusters, nodes, services: [userOf(1)] })
   const take = follow(backend)
   const Key = `image ${buildOf(1).digest}`

@@ -56,7 +56,7 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
     stacks: textsAt(json, 'stacks'),
     labels: labelsAt(json, 'labels'),
     ...(json['quota'] !== undefined && {
-      quota: quotaFromJson(parse(QuotaJson, json['quota'], true)),
+      quota: quotaFromJson(parse(QuotaJson, json['quota'])),
     }),
     isSession: flagAt(json, 'isSession'),
     ...(json['job'] !== undefined && { job: textAt(json, 'job') }),

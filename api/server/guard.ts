@@ -28,6 +28,7 @@ import { findContainer } from '../routes/containers/containers.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
 import { Budgets, keyOfCaller, type Take } from './budgets.ts'
+import { checkClient } from './client-floor.ts'
 import { destroyLater } from './destroy-later.ts'
 import { Guests } from './guests.ts'
 import { checkSessionRequest } from './session-limits.ts'
@@ -93,6 +94,7 @@ export class Guard {
   ): Promise<Admission> {
     const attempt = newAttempt(request, route, params)
     this.#attempts.set(request, attempt)
+    checkClient(request)
     const permission = route === undefined ? 'authenticated' : (findPermission(route) ?? 'admin')
     const caller = await authenticate(this.#api, request).catch((error: unknown) => {
       const isAnonymous = isCode(error, 'unauthenticated')

@@ -37,11 +37,6 @@ const HOP_HEADERS = [
   'transfer-encoding',
   'upgrade',
 ]
-/**
- * A node checks the caller's rights on forwarded requests only if it supports this cluster version.
- * Older nodes treat every caller as an administrator.
- */
-const CALLER_VERSION = 3
 
 type Forwarding = { readonly node: string; readonly request: IncomingMessage }
 
@@ -136,11 +131,9 @@ export async function forwardConnection(
   }
 }
 
-async function connectNode({ api, caller }: Admission, name: string): Promise<Duplex> {
+async function connectNode({ api }: Admission, name: string): Promise<Duplex> {
   const view = await api.backend.read('stale')
-  const { id, description } = findNode(view, name === 'self' ? api.backend.local().nodeId : name)
-  if ((description?.version ?? 0) < CALLER_VERSION)
-    checkAdmin(caller, `use node ${name}, which has an older version`)
+  const { id } = findNode(view, name === 'self' ? api.backend.local().nodeId : name)
   return connectApi(api, id)
 }
 

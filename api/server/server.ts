@@ -42,6 +42,7 @@ import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { FORMER_ROUTES } from '../routes/former-routes.ts'
 import { withNames } from '../swarm/named-ids.ts'
 import { SpecHistory } from '../swarm/spec-history.ts'
+import { adviseClient } from './client-floor.ts'
 import { drain } from './drain.ts'
 import { type Admission, Guard } from './guard.ts'
 import {
@@ -288,7 +289,7 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     throw newNoRouteError(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
-    const refused = toHttpError(error, api.log)
+    const refused = toHttpError(adviseClient(error, request), api.log)
     const { status, message } = refused
     guard.record(request.raw, { status, message })
     await drain(request.raw)

@@ -50,8 +50,7 @@ const REFUSED = [
 
 /**
  * Throws SwarmError `permission-denied` if a session may not send this request. A forwarded request
- * has no route here. Its path is checked anyway, because a target node with an older version does
- * not know that the caller is a session.
+ * has no route here. Its path is checked instead.
  */
 export function checkSessionRequest(
   request: IncomingMessage,

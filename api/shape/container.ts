@@ -259,8 +259,7 @@ function stateToJson(task: Task, health: Health | undefined): JsonObject {
   const { status } = task
   const at = formatTime(status?.timestampMs ?? 0)
   const startedMs = status?.container?.startedMs ?? 0
-  // Older agents do not report a container's start time. For a running container, fall back to the
-  // time of the task's last state change.
+  // A stored status may lack the start time. The task's last change of state then stands for it.
   const startedAt = startedMs > 0 ? formatTime(startedMs) : state === 'running' ? at : ZERO_TIME
   return {
     Status: state,

@@ -47,7 +47,7 @@ export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data'
   )
   const ignores =
     envRevision === undefined && readSettings(after, name).revisions[0]?.variables[0] !== undefined
-  const warning = `stack ${name} has stored variables, and this client has not used them: upgrade it, or deploy with "tsswarm stack deploy"`
+  const warning = `stack ${name} has stored variables, and this client has not used them: deploy with "tsswarm stack deploy"`
   return {
     ...reply,
     Notes: [

@@ -29,7 +29,7 @@ type NodeRoutes = { readonly nodeId: string; readonly routes: readonly string[] 
  */
 export async function untilRoutesKnown(api: Api): Promise<void> {
   const view = await api.backend.read('stale')
-  // Skip nodes that run an older version, because they do not report routes.
+  // A node that reports no routes is not asked.
   const nodes = [...view.nodes.list()].filter(
     ({ status, description }) =>
       status?.state === 'ready' && description !== undefined && description.routes.length > 0,

@@ -8,7 +8,6 @@ import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { toRequest } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { lacksBuildSecrets } from '../daemon-refusal.ts'
 import { readLines } from '../frames.ts'
 import { newRegistryConfig } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
@@ -32,14 +31,7 @@ export async function* requestBuild(
   if (secrets.size === 0) return yield* send(invocation, `${path}?${query}`, body)
   const inputs = formatBuildInputs({ secrets, remote: query.get('remote') ?? '' })
   query.set('remote', INPUTS_REMOTE)
-  try {
-    yield* send(invocation, `${path}?${query}`, prepend(inputs, body))
-  } catch (cause) {
-    if (!lacksBuildSecrets(cause)) throw cause
-    throw new SwarmError('unimplemented', 'this node is too old for build secrets: upgrade it', {
-      cause,
-    })
-  }
+  yield* send(invocation, `${path}?${query}`, prepend(inputs, body))
 }
 
 async function* prepend(line: string, body: Body): Body {

@@ -233,11 +233,6 @@ async function createTrustingToken(
   if (flags.isGiven('docker-context') || flags.isGiven('docker-host'))
     throw usageError('a token with a trust rule has no secret for a Docker context')
   const created = await client.ask('POST /tokens', { body })
-  // An older manager ignores the rule, and creates a secret.
-  if (created.Token !== '') {
-    await client.ask('DELETE /tokens/:name', { name: created.ID })
-    throw new Error('this manager has an older version, and does not know such rules: upgrade it')
-  }
   if (flags.has('json')) return world.print(JSON.stringify(created, undefined, 2))
   world.print(body.Name)
   if (body.People)
@@ -280,7 +275,6 @@ async function updateToken(invocation: Invocation): Promise<void> {
     if (known === undefined) throw new SwarmError('not-found', `token ${name} not found`)
     return known
   }
-  // An older manager would ignore the rule.
   if (body.Trust !== undefined && (await readToken()).Trust === undefined)
     throw new Error(
       `token ${name} has a secret or trusts people, so it takes no trust rule: create another one`,
@@ -339,7 +333,6 @@ function parseQuota({ flags }: Invocation): QuotaJson | undefined {
     NanoCPUs: parse('max-cpu', findNanoCpus, '2.5'),
     MemoryBytes: parse('max-memory', findBytes, '8g'),
   }
-  // A manager of an earlier version refuses the field, so it is only sent when it is needed.
   return Object.values(quota).some(Boolean) ? quota : undefined
 }
 

@@ -6,41 +6,35 @@ import { IMAGE } from '../../lib/docker/spec-paths.ts'
 import { refusal } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { extensionsOf, type FollowingJson } from '../../rules/docker/extensions.ts'
-import { findHold, newNote } from '../../rules/reasons/codes.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { waitForService } from '../service/wait.ts'
 import { printListing, sortByName } from '../text/list.ts'
-import { usageError } from '../usage-error.ts'
+import type { FollowAction } from './action-commands.ts'
 
-const ACTIONS = ['check', 'pause', 'resume'] as const
 const POLL_MS = 200
 const CHECK_MAX_MS = 10 * MINUTE_MS
 
-export async function runFollow(invocation: Invocation): Promise<void> {
+export async function runAction(invocation: Invocation, action: FollowAction): Promise<void> {
   const { args, flags, client } = invocation
-  const [action, other] = ACTIONS.filter((name) => flags.has(name))
-  if (other !== undefined) throw usageError(`--${action} and --${other} exclude each other`)
-  if (flags.has('retry') && action !== 'resume') throw usageError("--retry needs 'follow resume'")
-  if (flags.has('detach') && action !== 'resume' && action !== 'check')
-    throw usageError("--detach needs 'follow run' or 'follow resume'")
-  if (action === undefined) return list(invocation)
-  if (args.length === 0) throw usageError(`--${action} needs the name of a service`)
-  if (flags.isGiven('format') || flags.has('no-trunc'))
-    throw usageError(`--format and --no-trunc are for the list, not for --${action}`)
+  const retry = action === 'resume' && flags.has('retry')
   await forEachArgument(args, async (ref) => {
     const before = await getService(client, ref)
     await client.ask(`POST /services/:id/follow/${action}`, {
       id: textAt(before, 'ID'),
-      retry: flags.has('retry'),
+      retry,
     })
-    if (action !== 'pause' && !flags.has('detach')) await awaitCheck(invocation, before)
+    if (action !== 'pause' && !flags.has('detach')) await awaitCheck(invocation, before, action)
     else printResult(invocation, await getService(client, ref), ref)
   })
 }
 
 /** Waits for the result of a check, and for the deployment that it begins. */
-async function awaitCheck(invocation: Invocation, before: Json): Promise<void> {
+async function awaitCheck(
+  invocation: Invocation,
+  before: Json,
+  action: FollowAction,
+): Promise<void> {
   const { flags, world, client } = invocation
   const [id, name] = [textAt(before, 'ID'), textAt(before, 'Spec', 'Name')]
   const isQuiet = flags.has('quiet') || flags.has('json')
@@ -49,13 +43,13 @@ async function awaitCheck(invocation: Invocation, before: Json): Promise<void> {
   if (state === 'failing' || state === 'denied')
     throw refusal(`service ${name} cannot follow: ${message}`, 'failed-precondition')
   // A broken image can be rolled back between two polls.
-  const isRetried = flags.has('retry') && Failed.length > 0
+  const isRetried = action === 'resume' && flags.has('retry') && Failed.length > 0
   const isNew = Deployed !== (followingOf(before).Deployed ?? '')
   if (isNew || isRetried || state === 'deploying') {
     printResult(invocation, service, `${name}: deploying ${Deployed}`)
     return waitForService(world, client, { id, ref: name, isQuiet })
   }
-  if (flags.has('check') && holdOf(service) === 'failure')
+  if (action === 'check' && followingOf(service).HeldBy === 'failure')
     throw refusal(`service ${name}: ${message}`, 'failed-precondition')
   const image = textAt(service, 'Spec', ...IMAGE)
   printResult(invocation, service, `${name}: ${message || `${image} is current`}`)
@@ -69,8 +63,8 @@ async function pollUntilChecked(
   const untilMs = world.nowMs() + CHECK_MAX_MS
   for (let shown = ''; ; await world.sleep(POLL_MS, new AbortController().signal)) {
     const service = await getService(client, id)
-    const { Message: message = '', Checking: isChecking, Source } = followingOf(service)
-    if (!isChecking && holdOf(service) !== 'update') return service
+    const { Message: message = '', Checking: isChecking, Source, HeldBy } = followingOf(service)
+    if (!isChecking && HeldBy !== 'update') return service
     const line = isChecking ? `checking ${Source}` : message
     if (line !== shown && !isQuiet) world.warn(line)
     shown = line
@@ -80,12 +74,6 @@ async function pollUntilChecked(
         'deadline-exceeded',
       )
   }
-}
-
-/** A daemon of an earlier release sends no code. */
-function holdOf(service: Json): FollowingJson['HeldBy'] {
-  const { HeldBy, Message = '' } = followingOf(service)
-  return HeldBy ?? findHold(newNote(Message))
 }
 
 /** Returns nothing for a service that follows no tag, or no longer does. */
@@ -98,7 +86,7 @@ function printResult({ flags, world }: Invocation, service: Json, line: string):
   else world.print(flags.has('quiet') ? textAt(service, 'Spec', 'Name') : line)
 }
 
-async function list({ args, flags, world, client }: Invocation): Promise<void> {
+export async function listFollowing({ args, flags, world, client }: Invocation): Promise<void> {
   const filters = encodeFilters({ label: [FOLLOW_LABEL] })
   const found =
     args.length === 0

@@ -36,8 +36,8 @@ test.each([
 test.each([
   ['update --follow-interval 1m', 'need --follow tag'],
   ['update --follow 1,rollback=false', 'separate the parts of a range with spaces'],
-  ['follow --pause --check', '--check and --pause exclude each other'],
-  ['follow --retry', "--retry needs 'follow resume'"],
+  ['follow --pause', 'unknown flag'],
+  ['follow --retry', 'unknown flag'],
   ['follow', 'service web follows no tag'],
 ])('%s is refused', async (args, message) => {
   const { code, err } = await run(args, undefined)
@@ -46,12 +46,12 @@ test.each([
 })
 
 test.each([
-  ['--check', {}, 0, 'is current'],
-  ['--check', { State: 'failing', Message: 'no such image' }, 1, 'no such image'],
-  ['--check', { Message: 'app:prod is not tried again: exit 1' }, 1, 'exit 1'],
-  ['--resume', { Message: 'app:prod is not tried again: exit 1' }, 0, 'exit 1'],
+  ['run', {}, 0, 'is current'],
+  ['run', { State: 'failing', Message: 'no such image' }, 1, 'no such image'],
+  ['run', { HeldBy: 'failure', Message: 'app:prod is not tried again: exit 1' }, 1, 'exit 1'],
+  ['resume', { HeldBy: 'failure', Message: 'app:prod is not tried again: exit 1' }, 0, 'exit 1'],
 ])('follow %s that ends with %j exits with %i', async (flag, end, code, text) => {
-  const waiting = { Message: 'app:prod waits for the end of the present update' }
+  const waiting = { HeldBy: 'update', Message: 'app:prod waits for the end of the present update' }
 
   const result = await run(`follow ${flag}`, 'tag', {}, { Checking: true }, waiting, end)
 

@@ -12,10 +12,9 @@ import { buffer, text } from 'node:stream/consumers'
 import { afterAll, afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { ContainerPorts } from '../../engine/containers/forward/task-ports.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { SwarmError } from '../../lib/errors.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { node, service, task } from '../../test/build.ts'
-import { CliSwarm, runCli, ScriptedDaemon } from '../../test/cli-world.ts'
+import { CliSwarm, runCli } from '../../test/cli-world.ts'
 import { TestContainers } from '../../test/container-processes.ts'
 import { findFreePorts } from '../../test/e2e/s3-server.ts'
 import { newLocalPrograms } from '../../test/local-programs.ts'
@@ -257,20 +256,7 @@ test('each obstacle is named with the next step, and the check opens no connecti
   expect(await fail('none', port)).toContain('service none not found')
   containers.ports = undefined
   expect(await fail('db', port)).toMatch(/a plain process .* "ssh -L"/)
-  containers.ports = { connect: () => Promise.reject(new SwarmError('unimplemented', 'unknown')) }
-  expect(await fail('db', port)).toMatch(/on beta: the node runs an older .*"tsswarm upgrade"/)
   expect(connections).toBe(0)
-})
-
-test('a manager that lacks the route is named as older', async () => {
-  const daemon = await ScriptedDaemon.start(({ call }) =>
-    call.startsWith('GET') ? { body: {} } : { status: 404, body: { message: 'page not found' } },
-  )
-  onTestFinished(() => daemon.close())
-
-  const { err } = await runCli(daemon.host, ['service', 'forward', 'db', '5432'])
-
-  expect(err).toMatch(/the daemon at .* runs an older version.*"tsswarm upgrade"/)
 })
 
 test('a connection that gets no answer causes a warning', async () => {

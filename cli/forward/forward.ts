@@ -36,10 +36,7 @@ export async function forward({ args, flags, world, client }: Invocation): Promi
   const { local, port } = parsePorts(ports)
   const target = { id, port }
   const slow = setTimeout(() => world.warn(`Waiting for a task of ${id}...`), PATIENCE_MS)
-  const found = await client
-    .ask(KEY, target)
-    .catch(async (error: unknown) => Promise.reject(await explain(error, client, id)))
-    .finally(() => clearTimeout(slow))
+  const found = await client.ask(KEY, target).finally(() => clearTimeout(slow))
   exposeCollector()
   const stopped = Promise.withResolvers<void>()
   const leaving = new AbortController()
@@ -59,7 +56,7 @@ export async function forward({ args, flags, world, client }: Invocation): Promi
       resetSocket(socket)
       if (leaving.signal.aborted) return
       if (isCode(error, 'unauthenticated')) return stopped.reject(error)
-      warn(messageOf(await explain(error, client, id)))
+      warn(messageOf(error))
     }
   })
   const LocalPort = await listen(server, local, target)
@@ -121,16 +118,6 @@ async function listen(server: Server, local: number, { id, port }: Target): Prom
   })
   const address = server.address()
   return typeof address === 'object' && address !== null ? address.port : local
-}
-
-/** An older daemon lacks the route, and answers as it does for a missing service. */
-async function explain(error: unknown, client: Client, id: string): Promise<unknown> {
-  if (!isCode(error, 'not-found')) return error
-  const message = `the daemon at ${client.host} runs an older version, which cannot forward ports: run "tsswarm upgrade"`
-  return client.get(`/services/${encodeURIComponent(id)}`).then(
-    () => new SwarmError('unimplemented', message),
-    (missing: unknown) => missing,
-  )
 }
 
 /** Lets `lib/io/buffer-garbage.ts` free the buffers of a large transfer. */

@@ -13,6 +13,7 @@ import {
   type Invocation,
   nameOfFlag,
 } from '../command.ts'
+import type { FollowAction } from '../follow/action-commands.ts'
 import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import { readRouteFlags } from '../stack/route-edit.ts'
@@ -21,8 +22,7 @@ import { usageError } from '../usage-error.ts'
 import { formatSource, getBranch } from './branches.ts'
 import { listBranches, printCommits } from './list.ts'
 
-const ACTIONS = ['repository', 'check', 'pause', 'resume', 'off', 'commits'] as const
-const WAITING: readonly unknown[] = ['repository', 'check', 'resume']
+const ACTIONS = ['repository', 'off', 'commits'] as const
 const POLL_MS = 250
 /** The leader gives git a minute, and other checks may come first. */
 const CHECK_MAX_MS = 5 * MINUTE_MS
@@ -42,16 +42,23 @@ export async function runFollow(given: Invocation, settings: readonly FlagSpec[]
       await client.ask('DELETE /stacks/:name/follow', { name: stack })
       return given.world.print(flags.has('json') ? JSON.stringify({ Stack: stack }) : stack)
     }
-    if (action === 'repository')
-      await client.ask('POST /stacks/:name/follow', { name: stack, body })
-    else
-      await client.ask(`POST /stacks/:name/follow/${action}`, {
-        name: stack,
-        retry: flags.has('retry'),
-      })
-    if (action !== 'pause' && !flags.has('detach')) await awaitCheck(given, stack)
-    else printResult(given, await getBranch(client, stack), stack)
+    await client.ask('POST /stacks/:name/follow', { name: stack, body })
+    await finish(given, stack, flags.has('detach'))
   })
+}
+
+export async function runAction(given: Invocation, action: FollowAction): Promise<void> {
+  const { args, flags, client } = given
+  const retry = action === 'resume' && flags.has('retry')
+  await forEachArgument(args, async (name) => {
+    await client.ask(`POST /stacks/:name/follow/${action}`, { name, retry })
+    await finish(given, name, action === 'pause' || flags.has('detach'))
+  })
+}
+
+async function finish(given: Invocation, stack: string, isDetached: boolean): Promise<void> {
+  if (isDetached) printResult(given, await getBranch(given.client, stack), stack)
+  else await awaitCheck(given, stack)
 }
 
 /** The routes are no setting of the following, so they can change without `--repository`. */
@@ -82,8 +89,7 @@ function chooseAction(
   if (other !== undefined) throw usageError(`--${action} and --${other} exclude each other`)
   if (setting !== undefined && action !== 'repository')
     throw usageError(`--${setting} needs --repository, with all other settings`)
-  if (flags.has('retry') && action !== 'resume') throw usageError("--retry needs 'follow resume'")
-  if (flags.has('detach') && !WAITING.includes(action))
+  if (flags.has('detach') && action !== 'repository')
     throw usageError("--detach needs --repository, 'follow run' or 'follow resume'")
   if (action === undefined) return undefined
   if (args.length === 0) throw usageError(`--${action} needs the name of a stack`)

@@ -16,7 +16,7 @@ export async function getBranch(client: Client, stack: string): Promise<BranchJs
   )
 }
 
-/** Returns undefined also if the daemon is too old, or the caller may not read stacks. */
+/** Returns undefined also if the caller may not read stacks. */
 export function findBranch(client: Client, stack: string): Promise<BranchJson | undefined> {
   return getBranch(client, stack).catch((error: unknown) => {
     if (!(error instanceof SwarmError) || isCode(error, 'unavailable')) throw error

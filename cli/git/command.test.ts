@@ -102,10 +102,10 @@ test('a stack follows the default branch, unless it has followed main or only it
 })
 
 test.each([
-  [['--pause'], 'needs the name of a stack'],
-  [['--pause', '--check', 'shop'], 'exclude each other'],
+  [['--off'], 'needs the name of a stack'],
+  [['--off', '--commits', 'shop'], 'exclude each other'],
   [['--prune', 'shop'], '--prune needs --repository'],
-  [['--retry', '--check', 'shop'], "--retry needs 'follow resume'"],
+  [['--detach', 'shop'], '--detach needs --repository'],
   [['--repository', URL, '--env', 'A', 'shop'], '--env needs KEY=VALUE'],
 ])('%j is a usage error', async (args, message) => {
   expect(await follow(...args)).toMatchObject({ code: 125, err: expect.stringContaining(message) })
@@ -135,7 +135,7 @@ test('all settings survive an export and a deployment, which keeps a pause', asy
   expect((await swarm.deploy(file, '--plan')).err).toContain('would follow')
   expect(swarm.view().branches.size).toBe(0)
   await swarm.deploy(file)
-  await follow('--pause', 'shop')
+  await follow('pause', 'shop')
   await swarm.deploy(file)
   await swarm.deploy(SERVICES)
 

@@ -1,7 +1,6 @@
 /** Declares `tsswarm stack follow`. `actions.ts` does its work, and is loaded on demand. */
 
 import type { CommandSpec, FlagSpec } from '../command.ts'
-import { ACTION_FLAGS } from '../follow/action-commands.ts'
 import { inGroups } from '../help-groups.ts'
 import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
@@ -35,7 +34,6 @@ export const stackFollowCommand: CommandSpec = {
     { flags: '--repository <URL>', help: 'Follow this repository; replaces all earlier settings' },
     ...SETTING_FLAGS,
     ...STACK_ROUTE_FLAGS,
-    ...ACTION_FLAGS,
     { flags: '--off', help: 'End the following, and leave the stack as it is' },
     { flags: '--commits', help: 'Show the settings, the last commits and the last output' },
     { flags: '-d, --detach', help: 'Do not wait for the deployment' },

@@ -1,13 +1,10 @@
-/**
- * Reads logs for `service logs` and `stack logs`, including those of removed tasks. An older daemon
- * has only Docker's routes, which cannot search.
- */
+/** Reads logs for `service logs` and `stack logs`, including those of removed tasks. */
 import { STREAMS } from '../../lib/docker/frames.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Input } from '../../rules/api/operations.ts'
 import { STORES_NOTHING } from '../../rules/log-driver.ts'
 import type { Invocation } from '../command.ts'
-import { DaemonRefusal, lacksRoute } from '../daemon-refusal.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
 import { type Frame, readFrames } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { readLogQuery } from '../log-flags.ts'
@@ -19,7 +16,6 @@ export type LogReading = {
   /** The parameters that select the services, and the format of the lines. */
   readonly query: Input<'GET /logs'>
   readonly print: (frame: Frame) => Promise<void>
-  readonly printFromOlderDaemon: (signal: AbortSignal) => Promise<void>
 }
 
 /**
@@ -28,7 +24,7 @@ export type LogReading = {
  */
 export async function readLogs(
   { flags, world, client }: Invocation,
-  { query, print, printFromOlderDaemon }: LogReading,
+  { query, print }: LogReading,
 ): Promise<void> {
   const grep = flags.text('grep')
   if (grep === '') throw usageError('--grep needs a text to search for')
@@ -52,12 +48,7 @@ export async function readLogs(
       }
     } catch (error) {
       if (!(error instanceof DaemonRefusal) || error.code !== 'not-found') throw error
-      if (!lacksRoute(error)) throw new SwarmError('not-found', error.refusal.message)
-      if (grep === undefined) return printFromOlderDaemon(signal)
-      throw new SwarmError(
-        'unimplemented',
-        `the daemon at ${client.host} runs an older version and cannot search: upgrade it, or leave out --grep`,
-      )
+      throw new SwarmError('not-found', error.refusal.message)
     } finally {
       clearTimeout(slow)
     }

@@ -85,8 +85,6 @@ async function planFile({ client, world, secrets }: ToolCall, input: Deployment)
   const { name, File: text, ExpiresSeconds: seconds, RouteEdit: routes } = input
   if (seconds !== undefined) await checkLifetime(client, name, seconds)
   const { env, envRevision } = await fetchSettings({ client, world }, name)
-  // Such a daemon would ignore the lifetime and the routes.
-  if (envRevision === undefined) throw refusal('this daemon is too old for the tool: upgrade it')
   const hideParts = newPartHider(env, input)
   const hide = (shown: string): string =>
     hideParts(shown.replace(EXPIRES_ADVICE, 'set ExpiresSeconds'))

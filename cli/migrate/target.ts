@@ -8,7 +8,7 @@ export async function readTarget(client: Client): Promise<Target> {
   const volumes = await client.ask('GET /volumes', {}).catch((error: unknown) => {
     if (!isCode(error, 'not-found')) throw error
     throw refusal(
-      `${client.host} is not a current version of tsswarm: choose the new swarm with --context, and unset DOCKER_HOST`,
+      `${client.host} is no tsswarm daemon: choose the new swarm with --context, and unset DOCKER_HOST`,
       'failed-precondition',
     )
   })

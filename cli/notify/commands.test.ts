@@ -183,15 +183,6 @@ test.each([
   expect(err).not.toContain('hunter2')
 })
 
-test('beside older managers, only the older types work, and without log lines', async () => {
-  const object = { ...getCluster(world.backend.store.view()), clusterVersion: 4 }
-  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-  for (const flags of ['--type teams', '--type heartbeat', '--logs'])
-    expect((await notify(`add a ${flags}`, `${SLACK}\n`)).err).toMatch(/needs cluster version 5/)
-  await notify('add a', `${SLACK}\n`)
-  expect(stored().spec).toMatchObject({ type: 'slack', getsLogs: false })
-})
-
 test('a restored swarm sends no heartbeat, not even as a test', async () => {
   await notify('add alive', 'https://hc-ping.com/hunter2\n')
   world.backend.commit([toRestoredDestination(stored())])

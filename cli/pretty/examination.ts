@@ -236,7 +236,7 @@ function shorten(findings: readonly Finding[]): readonly Finding[] {
   })
 }
 
-/** Causes have the lower rank. An older daemon gives none, and its order is kept. */
+/** Causes have the lower rank. A check that has passed has none. */
 function rankOf(finding: Finding): number {
   const rank = finding.Rank
   return typeof rank === 'number' ? rank : RANK_MAX

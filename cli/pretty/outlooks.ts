@@ -64,7 +64,7 @@ export function formatOutlooks(
       return [
         `  ${paint(`${volume.Name}${home && ` on ${home}`}`, colour)}`,
         ...listOutlookLines(volume).flatMap(([question, answer]) =>
-          indent(`${question}: ${answer || 'this manager is too old to say'}`, '    '),
+          indent(`${question}: ${answer}`, '    '),
         ),
       ]
     }),

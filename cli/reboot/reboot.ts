@@ -123,7 +123,7 @@ async function examine(node: Json, isIfRequired: boolean, { hosts }: Job): Promi
       'failed-precondition',
       `${nameOfNode(node)}: its SSH address leads to another host: save the right one with 'tsswarm machine add USER@HOST'`,
     )
-  // The file may be newer than the node's last report, and an older daemon reports nothing.
+  // The file may be newer than the node's last report.
   const note = await login.run('the check', `[ ! -e ${REBOOT_REQUIRED_FILE} ] || echo required`)
   const isRequired =
     note.endsWith('required\n') ||

@@ -174,7 +174,7 @@ test('cert add refuses what a router could not serve', async () => {
 })
 
 test('route update changes single settings, and keeps a key that it never shows', async () => {
-  const settings = (...flags: readonly string[]) => swarm.run('route', 'settings', ...flags)
+  const settings = (...flags: readonly string[]) => swarm.run('route', 'update', ...flags)
   await settings(
     '--acme-eab-id',
     'kid',
@@ -197,7 +197,7 @@ test('route update changes single settings, and keeps a key that it never shows'
     /^http-port: +80\n.*^trusted-proxy: +192.0.2.1\/32\nmiddleware: +plain=http=allow$/ms,
   )
   expect(getRoutingSpec(swarm.backend.store.view()).acme?.eabKey).toBe('c2VjcmV0')
-  expect(at(await swarm.json('route', 'settings'), 'Spec', 'ACME')).toEqual({ EABID: 'kid' })
+  expect(at(await swarm.json('route', 'inspect'), 'Spec', 'ACME')).toEqual({ EABID: 'kid' })
   expect((await settings('--trusted-proxy-rm', '192.0.2.1')).out).not.toContain('trusted-proxy')
   expect((await settings('--acme-eab-key', '')).err).toContain('--acme-eab-id')
   expect((await settings('--proxy-protocol')).err).toContain('only from trusted proxies')
@@ -224,6 +224,6 @@ test('route ls names the routers if some nodes are none', async () => {
 
   expect((await swarm.run('route', 'ls')).out).toContain('answer for routes: edge.')
   await swarm.run('route', 'update', '--node-label', '*')
-  expect(at(await swarm.json('route', 'settings'), 'Spec', 'NodeLabel')).toBe('*')
+  expect(at(await swarm.json('route', 'inspect'), 'Spec', 'NodeLabel')).toBe('*')
   expect((await swarm.run('route', 'ls')).out).toContain('answer for routes: edge, spare.')
 })

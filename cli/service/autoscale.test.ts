@@ -161,12 +161,3 @@ test.each([
 
   expect(err).toContain(message)
 })
-
-test('autoscaling waits for the upgrade of all managers', async () => {
-  const swarm = await StackSwarm.start({ clusterVersion: 3 })
-  onTestFinished(() => swarm.close())
-
-  const { err } = await swarm.deploy(fileOf('web:1', AUTOSCALE))
-
-  expect(err).toContain('autoscaling needs cluster version 4')
-})

@@ -5,7 +5,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { listAt, textAt } from '../../lib/json/json.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'
-import { CliSwarm, ScriptedDaemon } from '../../test/cli-world.ts'
+import { CliSwarm } from '../../test/cli-world.ts'
 import { readFrames } from '../frames.ts'
 import { splitDetails } from './logs.ts'
 
@@ -187,18 +187,5 @@ describe('service logs', () => {
       out: '',
       err: 'no such task or service: nothing\n',
     })
-  })
-
-  test('from an older daemon, a line of a removed task has IDs instead of names', async () => {
-    const details = 'com.docker.swarm.node.id=n9,com.docker.swarm.task.id=t9'
-    const daemon = await ScriptedDaemon.start(({ call }) => {
-      if (call.includes('/tsswarm/v1/logs'))
-        return { status: 404, body: { message: 'page not found' } }
-      if (call.includes('/logs?')) return { body: frame(1, `${details} last words\n`) }
-      return { body: call === 'GET /services/web' ? { ID: 'abc' } : [] }
-    })
-
-    expect((await daemon.run(['service', 'logs', 'web'])).out).toBe('t9@n9    | last words\n')
-    await daemon.close()
   })
 })

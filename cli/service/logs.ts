@@ -10,13 +10,12 @@ import {
   TASK_ID_LABEL,
   TASK_NAME_LABEL,
 } from '../../lib/docker/labels.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { NEWLINE } from '../../lib/lines.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { type Frame, readFrames, readLines } from '../frames.ts'
-import { readLogQuery } from '../log-flags.ts'
+import type { Frame } from '../frames.ts'
 import { readLogs } from '../logs/read-logs.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
@@ -41,8 +40,7 @@ async function printSource(invocation: Invocation, ref: string): Promise<void> {
   const format = isRaw || flags.has('json') ? undefined : newPrefixer(client, source, flags)
   const print = async ({ stream, data }: Frame): Promise<void> => {
     const line = data.toString('utf8').replace(/\r?\n$/, '')
-    if (stream === STREAMS.error) world.warn(line)
-    else if (flags.has('json'))
+    if (flags.has('json'))
       world.print(
         JSON.stringify(partsOf(line, { stream, isRaw, hasTime: flags.has('timestamps') })),
       )
@@ -54,28 +52,13 @@ async function printSource(invocation: Invocation, ref: string): Promise<void> {
       await world.writeBytes(stream === STREAMS.stderr ? 'stderr' : 'stdout', shown)
     }
   }
-  await readLogs(invocation, {
-    query: { service: source?.id ?? ref, details: !isRaw },
-    print,
-    printFromOlderDaemon: async (signal) => {
-      if (source === undefined) throw new SwarmError('not-found', `no such task or service: ${ref}`)
-      const query = { ...readLogQuery(flags, world.nowMs()), details: isRaw ? undefined : '1' }
-      const chunks = client.stream(`${source.path}/logs`, { query, signal })
-      for await (const frame of source.hasTerminal ? readLines(chunks) : readFrames(chunks))
-        await print(frame)
-    },
-  })
+  await readLogs(invocation, { query: { service: source?.id ?? ref, details: !isRaw }, print })
 }
 
 type Source = {
   readonly id: string
-  readonly path: string
   readonly serviceId: string
   readonly replicas: number
-  /**
-   * Whether the task has a TTY. If so, its output is a raw stream. Otherwise it is multiplexed into
-   * frames for stdout and stderr.
-   */
   readonly hasTerminal: boolean
 }
 
@@ -87,13 +70,13 @@ async function findSource(client: Client, ref: string): Promise<Source | undefin
     const id = textAt(service, 'ID')
     const replicas = numberAt(service, 'Spec', 'Mode', 'Replicated', 'Replicas')
     const hasTerminal = flagAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'TTY')
-    return { id, path: `/services/${id}`, serviceId: id, replicas, hasTerminal }
+    return { id, serviceId: id, replicas, hasTerminal }
   }
   const task = await orNotFound(client.get(`/tasks/${name}`))
   if (task === undefined) return undefined
   const hasTerminal = flagAt(task, 'Spec', 'ContainerSpec', 'TTY')
   const [id, serviceId] = [textAt(task, 'ID'), textAt(task, 'ServiceID')]
-  return { id, path: `/tasks/${id}`, serviceId, replicas: 1, hasTerminal }
+  return { id, serviceId, replicas: 1, hasTerminal }
 }
 
 async function orNotFound(reply: Promise<Json>): Promise<Json> {

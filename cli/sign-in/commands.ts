@@ -3,7 +3,7 @@
  * and pastes the provider's answer from the dashboard's page. That answer is useless without the secret
  * that only this command has. So the command opens no port, and works over SSH.
  */
-import { isCode, messageOf } from '../../lib/errors.ts'
+import { messageOf } from '../../lib/errors.ts'
 import type { SignInJson } from '../../rules/api/sign-in.ts'
 import { Client, isRefusedFor } from '../client.ts'
 import { Connector } from '../client-connector.ts'
@@ -19,7 +19,6 @@ import {
   saveContext,
   useContext,
 } from '../context/store.ts'
-import { DaemonRefusal } from '../daemon-refusal.ts'
 import { Prompt, withPromptOnStderr } from '../prompt.ts'
 import { openBrowser } from '../ui/open-browser.ts'
 import { usageError } from '../usage-error.ts'
@@ -105,11 +104,7 @@ function newGuest(world: World, address: string): Client {
 }
 
 async function chooseIssuer(client: Client, given: string | undefined): Promise<string> {
-  // An older manager does not know the operation, and so asks for a token.
-  const { Issuers } = await client.ask('GET /sign-in', {}).catch((error: unknown) => {
-    if (!isCode(error, 'unauthenticated') || !(error instanceof DaemonRefusal)) throw error
-    throw new Error('this manager has an older version, and people cannot sign in: upgrade it')
-  })
+  const { Issuers } = await client.ask('GET /sign-in', {})
   const [only, other] = given === undefined ? Issuers : Issuers.filter((each) => each === given)
   if (only !== undefined && other === undefined) return only
   if (Issuers.length > 0) throw usageError(`choose with --provider: ${Issuers.join(', ')}`)

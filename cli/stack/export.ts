@@ -3,7 +3,7 @@
  * the stack. The manager then compares the file with the stack. The command prints a note about
  * settings that the file fails to reproduce. With `--original`, it prints the stored files instead.
  */
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import type { Reply } from '../../rules/api/operations.ts'
 import { exportProject, listOmissions } from '../../rules/stack/export/project.ts'
 import { mapText } from '../../rules/stack/map-text.ts'
@@ -33,12 +33,8 @@ export async function exportStack({ args, flags, world, client }: Invocation): P
     plan: true,
   })
   for (const note of listOmissions(plan.Changes)) world.warn(`note: ${note}`)
-  const settings = await client
-    .ask('GET /stacks/:name/settings', { name: stack })
-    .catch((error) => {
-      if (!isCode(error, 'not-found')) throw error
-    })
-  for (const { Service, Name } of settings?.Routes ?? [])
+  const settings = await client.ask('GET /stacks/:name/settings', { name: stack })
+  for (const { Service, Name } of settings.Routes)
     world.warn(`note: the file lacks the route ${Service}=${Name}, which the stack remembers`)
 }
 

@@ -2,8 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { LogEvent } from '../../api/backend.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'
-import { CliSwarm, ScriptedDaemon } from '../../test/cli-world.ts'
-import { mergeSorted } from './merge-sorted.ts'
+import { CliSwarm } from '../../test/cli-world.ts'
 
 const START_MS = 1_700_000_000_000
 
@@ -83,43 +82,4 @@ test('names an unknown stack or service', async () => {
 test('a search that has missed a node fails, and one that has not succeeds', async () => {
   expect((await swarm.run('stack', 'logs', '--grep', 'line', 'shop')).code).toBe(1)
   expect((await swarm.run('stack', 'logs', '--grep', 'line', 'shop', 'web')).code).toBe(0)
-})
-
-test('reads each service from an older daemon, and refuses to search there', async () => {
-  const line = (at: number) =>
-    `2026-01-01T00:00:0${at}.000000000Z com.docker.swarm.node.id=n${at},com.docker.swarm.task.id=t${at} line ${at}\n`
-  const services = ['a', 'b'].map((ID) => ({
-    ID,
-    Spec: { Name: `shop_${ID}`, TaskTemplate: { ContainerSpec: { TTY: true } } },
-  }))
-  const daemon = await ScriptedDaemon.start(({ call }) => {
-    if (call.includes('/tsswarm/v1/logs'))
-      return { status: 404, body: { message: 'page not found' } }
-    if (call.includes('/logs?')) return { body: Buffer.from(line(call.includes('/a/') ? 2 : 1)) }
-    return { body: call.startsWith('GET /services?') ? services : [] }
-  })
-
-  const [read, search] = [
-    await daemon.run(['stack', 'logs', 'shop']),
-    await daemon.run(['stack', 'logs', '--grep', 'x', 'shop']),
-  ]
-  await daemon.close()
-
-  expect(read.out).toBe('shop_b@n1 | line 1\nshop_a@n2 | line 2\n')
-  expect(search).toEqual({
-    code: 1,
-    out: '',
-    err: expect.stringContaining('older version and cannot search'),
-  })
-})
-
-test('mergeSorted() keeps the order of items with the same key', async () => {
-  const stream = async function* (...items: readonly string[]): AsyncGenerator<string> {
-    yield* items
-  }
-  const merged: string[] = []
-  const streams = [stream('a1', 'c1'), stream(), stream('a2', 'b2', 'd2')]
-  for await (const item of mergeSorted(streams, ([key = '']) => key)) merged.push(item)
-
-  expect(merged).toEqual(['a1', 'a2', 'b2', 'c1', 'd2'])
 })

@@ -11,19 +11,14 @@ import {
   TASK_ID_LABEL,
   TASK_NAME_LABEL,
 } from '../../lib/docker/labels.ts'
-import { formatServiceName } from '../../lib/docker/names.ts'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { type Frame, readFrames, readLines } from '../frames.ts'
-import { readLogQuery } from '../log-flags.ts'
+import type { Frame } from '../frames.ts'
 import { readLogs } from '../logs/read-logs.ts'
 import { splitDetails } from '../service/logs.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
-import { exitWith } from '../usage-error.ts'
-import { mergeSorted } from './merge-sorted.ts'
 
 type Line = {
   readonly stream: number
@@ -62,7 +57,6 @@ export async function printStackLogs(invocation: Invocation): Promise<void> {
   await readLogs(invocation, {
     query: { stack, service: names.join(','), details: true, timestamps: true },
     print: (frame) => print(toLine(frame)),
-    printFromOlderDaemon: (signal) => printEachService(invocation, print, signal),
   })
 }
 
@@ -75,85 +69,6 @@ function toLine({ stream, data }: Frame): Line {
     TASK_NAME_LABEL,
   ].map((name) => details.get(name))
   return { stream, time, service, task, node, text, removed }
-}
-
-/** Reads each service through Docker's route. The exit code is 1 if one cannot be read. */
-async function printEachService(
-  { args: [stack = '', ...names], flags, world, client }: Invocation,
-  print: (line: Line) => Promise<void>,
-  signal: AbortSignal,
-): Promise<void> {
-  const query = { ...readLogQuery(flags, world.nowMs()), details: '1', timestamps: '1' }
-  let hasFailed = false
-  const fail = (): void => {
-    hasFailed = true
-  }
-  const readers = (await findServices(client, stack, names)).map((service) =>
-    readService(client, service, { query, signal, warn: world.warn, fail }),
-  )
-  if (flags.has('follow'))
-    await Promise.all(
-      readers.map(async (lines) => {
-        for await (const line of lines) await print(line)
-      }),
-    )
-  else for await (const line of mergeSorted(readers, ({ time }) => time)) await print(line)
-  if (hasFailed) throw exitWith(1)
-}
-
-/**
- * Returns the services that the user named, or else all of the stack's services. The user may omit
- * the stack prefix from service names.
- */
-async function findServices(
-  client: Client,
-  stack: string,
-  names: readonly string[],
-): Promise<readonly Json[]> {
-  const filters = encodeFilters({ label: [`${STACK_LABEL}=${stack}`] })
-  const all = listAt(await client.get('/services', { filters }))
-  if (all.length === 0) throw new SwarmError('not-found', `nothing found in stack: ${stack}`)
-  if (names.length === 0) return all
-  const chosen = names.map((name) => {
-    const found = all.find((service) =>
-      [name, formatServiceName(stack, name)].includes(textAt(service, 'Spec', 'Name')),
-    )
-    if (found === undefined)
-      throw new SwarmError('not-found', `no such service in stack ${stack}: ${name}`)
-    return found
-  })
-  return [...new Set(chosen)]
-}
-
-/**
- * Yields one service's log lines. A read error only prints a warning, so that the other services
- * are still shown.
- */
-async function* readService(
-  client: Client,
-  service: Json,
-  call: {
-    readonly query: Readonly<Record<string, string | undefined>>
-    readonly signal: AbortSignal
-    readonly warn: (line: string) => void
-    /** Called if the service's log cannot be read. */
-    readonly fail: () => void
-  },
-): AsyncGenerator<Line> {
-  const name = textAt(service, 'Spec', 'Name')
-  const { query, signal, warn, fail } = call
-  try {
-    const chunks = client.stream(`/services/${textAt(service, 'ID')}/logs`, { query, signal })
-    const hasTerminal = flagAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'TTY')
-    for await (const { stream, data } of hasTerminal ? readLines(chunks) : readFrames(chunks)) {
-      if (stream === STREAMS.error) warn(`${name}: ${data.toString().trimEnd()}`)
-      else yield { ...toLine({ stream, data }), service: name }
-    }
-  } catch (error) {
-    if (signal.aborted || !(error instanceof SwarmError)) throw error
-    warn(`${name}: ${messageOf(error)}`)
-    fail()
-  }
 }
 
 /**

@@ -157,13 +157,6 @@ describe('host-gateway', () => {
     ])
     expect((await swarm.cli.run('stack', 'export', 'shop')).out).toContain('=host-gateway')
   })
-
-  test('is refused until all managers are upgraded', async () => {
-    await swarm.close()
-    swarm = await StackSwarm.start({ clusterVersion: 5 })
-
-    expect((await listFaults(FILE)).join()).toContain('host-gateway as the address')
-  })
 })
 
 test("Docker's socket gets one note, which names a few of many services", async () => {

@@ -41,10 +41,6 @@ export function readRouteFlags(flags: Flags): RouteEdit | undefined {
 export function prepareRoutes(flags: Flags, source: Source): PreparedRoutes {
   const { project, stack, stored } = source
   const edit = readRouteFlags(flags)
-  if (edit !== undefined && stored.envRevision === undefined)
-    throw refusal(
-      'the daemon is too old to remember routes: upgrade it, or write the route in x-tsswarm.routes of the service',
-    )
   const { Add = [], Remove = [] } = edit ?? {}
   const gone = [...Add.map(({ Route }) => Route), ...Remove].map(getRouteName)
   const waiting = stored.Services.length === 0 ? stored.Routes : []

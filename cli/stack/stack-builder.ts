@@ -64,13 +64,7 @@ export async function openBuilder(
         )
       const confined = new URLSearchParams(query)
       if (isForeign) confined.set('foreign', '1')
-      try {
-        yield* requestBuild(given, confined, context, secrets, stack)
-      } catch (cause) {
-        if (!isCode(cause, 'not-found')) throw cause
-        const message = 'this manager is too old to build with your token, and needs an upgrade'
-        throw new SwarmError('permission-denied', message, { cause })
-      }
+      yield* requestBuild(given, confined, context, secrets, stack)
     },
   }
 }

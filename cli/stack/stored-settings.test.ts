@@ -1,13 +1,13 @@
 /** Tests the routes that a stack remembers and the variables that it stores, through the commands. */
 import { rmSync, writeFileSync } from 'node:fs'
-import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { listSettingsEvents } from '../../api/events/settings-events.ts'
 import { isRouteLabel } from '../../lib/docker/route-labels.ts'
 import { newFacts } from '../../manager/problems/facts.ts'
 import { findProblems } from '../../manager/problems/sources.ts'
 import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import { network } from '../../test/build.ts'
-import { runCli, ScriptedDaemon } from '../../test/cli-world.ts'
+import { runCli } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const withWeb = (keys: string, image = 'web:1'): string =>
@@ -143,7 +143,7 @@ describe('stored variables', () => {
     rmSync(swarm.pathOf('.env'))
     rmSync(swarm.pathOf('db/prod.env'))
     expect((await swarm.deploy()).err).toContain('prod.env: create it, or store its variables')
-    await run('env set --file ./db/prod.env shop B=1')
+    await run('env update --file ./db/prod.env shop B=1')
 
     expect((await swarm.deploy()).out).toContain('nothing has changed')
     expect(getEnv()).toEqual(['B=1', 'PASSWORD=hunter2', 'URL=db://hunter2'])
@@ -310,38 +310,4 @@ describe('stored variables', () => {
     await run('env rm --all shop')
     expect(swarm.view().stackSettings.size).toBe(0)
   })
-})
-
-test('an older cluster deploys as before, and refuses routes and variables', async () => {
-  await swarm.close()
-  swarm = await StackSwarm.start({ clusterVersion: 4 })
-
-  expect((await swarm.deploy(withWeb('init: true'))).code).toBe(0)
-  expect((await swarm.deploy(undefined, ...ROUTE)).err).toContain('needs cluster version 5')
-  expect((await run('env update shop A=1')).err).toContain('needs cluster version 5')
-})
-
-test('a released daemon gets a deployment, but no route that it would ignore', async () => {
-  const daemon = await ScriptedDaemon.start(({ call }) =>
-    call !== 'POST /tsswarm/v1/stacks/shop'
-      ? { status: 404, body: { message: 'page not found' } }
-      : { body: { Name: 'shop', Revision: 1, Changes: [] } },
-  )
-  onTestFinished(() => daemon.close())
-  swarm.write({ 'compose.yaml': withWeb(PORTS) })
-  const args = [
-    'stack',
-    'deploy',
-    '-d',
-    '--resolve-image',
-    'never',
-    '-f',
-    swarm.pathOf('compose.yaml'),
-  ]
-
-  expect((await daemon.run([...args, ...ROUTE, 'shop'])).err).toContain(
-    'too old to remember routes',
-  )
-  expect(daemon.asked).toHaveLength(1)
-  expect((await daemon.run([...args, 'shop'])).code).toBe(0)
 })

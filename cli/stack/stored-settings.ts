@@ -10,8 +10,7 @@ export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Pr
   readonly env: StoredEnv
   /** For the variables that another token has written or removed, its name in place of the value. */
   readonly authors?: StoredEnv
-  /** Undefined if the daemon is too old to store settings. */
-  readonly envRevision: number | undefined
+  readonly envRevision: number
   /** Whether the daemon is too old to give a preview data. */
   readonly ignoresData?: boolean
 }
@@ -42,12 +41,10 @@ export async function fetchSettings(
     const { Preview } = shown
     return { Routes, Services, env, authors, envRevision: Revision, Preview, ignoresData }
   } catch (error) {
-    const isOld = isCode(error, 'not-found')
-    if (!isOld && !isCode(error, 'permission-denied')) throw error
+    if (!isCode(error, 'permission-denied')) throw error
     if (hasVariables)
       world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
-    const envRevision = isOld ? undefined : 0
-    return { Routes: [], Services: [], env: new Map(), envRevision, ignoresData }
+    return { Routes: [], Services: [], env: new Map(), envRevision: 0, ignoresData }
   }
 }
 

@@ -126,8 +126,6 @@ export const ACCESS = {
     permission: 'admin',
     summary: 'Creates a token. Only this reply has its secrets.',
     body: object({ Name: text, Role: text }, { ...LIMITS, ClientCertificate: flag }),
-    ignoresUnknownFields: true,
-    misspelt: { ExpiresAt: 'LifetimeSeconds' },
     status: 201,
     reply: object(
       { ID: text, Token: about(text, 'empty with a trust rule'), Address, CACertificate: text },
@@ -140,7 +138,6 @@ export const ACCESS = {
     permission: 'admin',
     summary: 'Replaces the given fields of a token',
     body: TokenChange,
-    ignoresUnknownFields: true,
     refusals: { 400: 'a field is invalid', 404: 'there is no such token' },
   },
   'DELETE /tokens/:name': {
@@ -181,7 +178,6 @@ export const ACCESS = {
     permission: 'admin',
     summary: 'Creates a role',
     body: some({ Name: text, Permissions: texts }),
-    ignoresUnknownFields: true,
     refusals: { 400: 'a field is invalid' },
   },
   'POST /roles/:name': {
@@ -189,7 +185,6 @@ export const ACCESS = {
     permission: 'admin',
     summary: 'Replaces the permissions of a role',
     body: some({ Permissions: texts }),
-    ignoresUnknownFields: true,
     refusals: { 400: 'a field is invalid', 404: 'there is no such role' },
   },
   'DELETE /roles/:name': {
@@ -245,7 +240,6 @@ export const ACCESS = {
     permission: 'public',
     summary: 'Exchanges the code of a link for a session',
     body: some({ Code: text }),
-    ignoresUnknownFields: true,
     status: 201,
     reply: object({ Session: about(text, 'a bearer token for this manager') }),
     refusals: { 401: 'the link was already used or has expired' },

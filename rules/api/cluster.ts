@@ -128,9 +128,9 @@ export const CLUSTER = {
         Times: about(list(integer), 'the start of each interval, in Unix seconds'),
         Cpu: means,
         Memory: means,
+        Marks: about(list(UsageMark), 'oldest first'),
       },
       {
-        Marks: about(list(UsageMark), 'oldest first; absent if the daemon is older'),
         Requests: about(means, 'per second, on all routes of a service; absent without figures'),
         Errors: about(means, 'the same, for the requests with a status from 500 or no answer'),
       },
@@ -154,7 +154,6 @@ export const CLUSTER = {
     permission: 'admin',
     summary: 'Makes this node look for its managers at new addresses, and lists those that answer',
     body: some({ RemoteAddrs: texts }),
-    ignoresUnknownFields: true,
     reply: list(object({ NodeID: text, Addr: text })),
     refusals: {
       400: 'RemoteAddrs is empty or invalid',

@@ -19,8 +19,6 @@ export type Operation = {
   readonly refusals?: Readonly<Record<number, string>>
   /** Keeps released clients working. A new operation must refuse unknown fields. */
   readonly ignoresUnknownFields?: true
-  /** Maps a name that clients guess to the right field, so that the guess is not ignored. */
-  readonly misspelt?: Readonly<Record<string, string>>
   readonly refusesUnknownParameters?: true
   /** The request is exempt from the usual timeout. */
   readonly isPatient?: true

@@ -25,11 +25,10 @@ test("a label can have the name of an object's property", () => {
   expect(JSON.stringify(parse(SCHEMA, JSON.parse(json)))).toBe(json)
 })
 
-test('an unknown field is dropped only if the operation allows that', () => {
+test('an unknown field is refused with its path', () => {
   const given = { Name: 'x', Items: [{ Of: true }] }
 
   expect(() => parse(SCHEMA, given)).toThrow('unknown field Items[0].Of')
-  expect(parse(SCHEMA, given, true)).toEqual({ Name: 'x', Items: [{}] })
 })
 
 test.each([

@@ -3,7 +3,7 @@
  * against one. They are Valibot's, with readonly types and with this project's error messages.
  */
 import * as v from 'valibot'
-import { refusal } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { isObject, type Json, type JsonObject } from '../../lib/json/json.ts'
 
 export type Schema<T = unknown> = v.GenericSchema<T>
@@ -149,8 +149,8 @@ export function unwrap(
 }
 
 /** Returns the value with its type, or throws an error that names the first invalid field. */
-export function parse<T>(schema: Schema<T>, json: unknown, ignoresUnknown = false): T {
-  const result = v.safeParse(schema, normalize(schema, json, '', ignoresUnknown), {
+export function parse<T>(schema: Schema<T>, json: unknown): T {
+  const result = v.safeParse(schema, normalize(schema, json, ''), {
     abortEarly: true,
   })
   if (result.success) return result.output
@@ -159,11 +159,15 @@ export function parse<T>(schema: Schema<T>, json: unknown, ignoresUnknown = fals
   throw refusal(`${steps.join('').slice(1)}: ${message}`)
 }
 
+export function newUnknownField(text: string): SwarmError {
+  return new SwarmError('invalid-argument', `unknown field ${text}`, { facts: { isUnknown: true } })
+}
+
 /** As in Docker, the case of a field's name does not matter, and a null counts as absent. */
-function normalize(schema: Schema, json: unknown, path: string, ignoresUnknown: boolean): unknown {
+function normalize(schema: Schema, json: unknown, path: string): unknown {
   const { entries, item } = unwrap(schema)
   if (item !== undefined && Array.isArray(json))
-    return json.map((each, at) => normalize(item, each, `${path}[${at}]`, ignoresUnknown))
+    return json.map((each, at) => normalize(item, each, `${path}[${at}]`))
   if (unwrap(schema) === labels && isObject(json))
     return Object.fromEntries(Object.entries(json).filter(([, value]) => value !== null))
   if (entries === undefined) return json
@@ -174,9 +178,8 @@ function normalize(schema: Schema, json: unknown, path: string, ignoresUnknown: 
   for (const [given, value] of Object.entries(json)) {
     const [name = given, field] = fields.get(given.toLowerCase()) ?? []
     const inner = path === '' ? name : `${path}.${name}`
-    if (field === undefined && !ignoresUnknown) throw refusal(`unknown field ${inner}`)
-    if (field !== undefined && value !== null)
-      normal[name] = normalize(field, value, inner, ignoresUnknown)
+    if (field === undefined) throw newUnknownField(inner)
+    if (value !== null) normal[name] = normalize(field, value, inner)
   }
   return normal
 }

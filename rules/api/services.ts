@@ -54,7 +54,6 @@ export const SERVICES = {
     summary: 'What the creation or update of a service would change',
     query: some({ canary: about(text, 'as for an update of the service') }),
     body: object({ Spec: docker('ServiceSpec') }, { ID: about(text, 'of the service to update') }),
-    ignoresUnknownFields: true,
     reply: PlanJson,
     refusals: { 400: 'the spec is invalid', ...MISSING },
   },

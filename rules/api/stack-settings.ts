@@ -52,7 +52,7 @@ const StackSettingsJson = object(
   },
   {
     Preview: PreviewJson,
-    KnowsDataFrom: about(flag, 'absent if the daemon would ignore DataFrom in a deployment'),
+    KnowsDataFrom: about(flag, 'always true; the command of 1.0.0 needs it to send DataFrom'),
   },
 )
 

@@ -5,7 +5,6 @@ import { applyLine, findNode } from './cluster-state.js'
 import { describeEvent } from './events.js'
 import { escapeControls, formatBytes, formatCommand, shortImageBeside } from './format.js'
 import { LINES_MAX, mergeLines, newLogParser } from './log-lines.js'
-import { readCondition } from './released-nodes.js'
 import {
   findAddress,
   formatFigure,
@@ -412,16 +411,6 @@ test('texts are formatted for people and for shells', () => {
   expect(formatSetting('X', [{ Delay: 5e9, File: { Mode: 0o444 } }])).toBe(
     'Delay=5 s File.Mode=0444',
   )
-})
-
-test('the condition of a container comes from its fields, and from its words on a released node', () => {
-  const Status = 'Exited (3) 1 second ago (unhealthy)'
-
-  expect(readCondition({ Status })).toEqual({ exitCode: 3, isUnhealthy: true })
-  expect(readCondition({ Status, ExitCode: 0, Health: { Status: 'none' } })).toEqual({
-    exitCode: 0,
-    isUnhealthy: false,
-  })
 })
 
 test('editEnv() replaces, adds and removes variables', () => {

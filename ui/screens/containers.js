@@ -4,7 +4,6 @@ import { html } from '../html.js'
 import { compareText } from '../model/cluster-state.js'
 import { statusOfContainer } from '../model/containers.js'
 import { shortImage } from '../model/format.js'
-import { readCondition } from '../model/released-nodes.js'
 import { href } from '../router.js'
 import { Ago, Badge, Empty, Heading, Loading } from '../widgets/basics.js'
 import { portLink } from '../widgets/details.js'
@@ -15,7 +14,7 @@ import { listRowActions, RunDialog } from './container-actions.js'
 
 /** @import { ClusterState, Node } from '../model/cluster-state.js' */
 /** @typedef {{ IP?: string, PublicPort?: number, PrivatePort: number, Type: string }} Port */
-/** @typedef {{ Id: string, Names: string[], Image: string, Created: number, State: string, Status: string, Ports: Port[] }} Summary */
+/** @typedef {{ Id: string, Names: string[], Image: string, Created: number, State: string, Status: string, ExitCode: number, Health: { Status: string }, Ports: Port[] }} Summary */
 
 const FILTERS = new URLSearchParams({ all: '1', exitcode: '1', filters: '{"is-task":["false"]}' })
 const REFRESH_MS = 10_000
@@ -78,8 +77,7 @@ export function ContainersScreen({ state }) {
 /** @param {Summary[]} containers @param {Node} node */
 function toRows(containers, node) {
   return containers.map((each) => {
-    const { exitCode, isUnhealthy } = readCondition(each)
-    const status = statusOfContainer(each.State, exitCode, isUnhealthy)
+    const status = statusOfContainer(each.State, each.ExitCode, each.Health.Status === 'unhealthy')
     return { ...each, ID: each.Id, name: each.Names[0]?.slice(1) ?? each.Id, node, status }
   })
 }

@@ -21,7 +21,7 @@ import { loadStyleSheet } from './style-sheet.js'
 
 /** @import UPlot from 'uplot' */
 /** @typedef {import('../../rules/api/operations.ts').Reply<'GET /usage/history'>} History */
-/** @typedef {NonNullable<History['Marks']>[number]} Mark */
+/** @typedef {History['Marks'][number]} Mark */
 
 const RANGES = [
   ['900', '15 minutes'],

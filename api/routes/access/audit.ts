@@ -152,5 +152,5 @@ async function askNode(api: Api, node: Node, query: AuditQuery): Promise<Incomin
   const reply = await getFromNode(api, node.id, { path, signal })
   if (reply.statusCode === 200) return reply
   reply.destroy()
-  throw new SwarmError('unimplemented', 'the node has an older version without an audit log')
+  throw new SwarmError('unavailable', `the node answers with HTTP status ${reply.statusCode}`)
 }

@@ -15,7 +15,6 @@ import {
   trustsPeople,
 } from '../../../manager/model/access/people.ts'
 import { newUsageMeter } from '../../../manager/model/access/quota.ts'
-import { checkTrust } from '../../../manager/model/access/trust.ts'
 import { findApiUrl } from '../../../manager/model/routes/api-host.ts'
 import type { View } from '../../../manager/store/view.ts'
 import {
@@ -111,8 +110,6 @@ async function createToken(
   const nowMs = api.wallMs()
   const view = await api.backend.read('linearizable')
   const wanted = withChange(view, { ...emptyToken, name: body.Name }, body, nowMs)
-  // An older leader would store the rule without a check.
-  checkTrust(view, wanted)
   const ca = await getApiCa(api)
   // `getApiCa` might have just created the CA that signs the API server's certificate. Wait until
   // the server has such a certificate, so that clients can verify it.

@@ -8,9 +8,6 @@ import { node } from '../../../test/build.ts'
 import { expectEngineReply } from '../../../test/engine-checks.ts'
 import { buildOf, digestOfBuild, holder } from '../../../test/held-images.ts'
 
-/** A node whose version cannot fetch images from other nodes. */
-const RELEASED = node({ id: 'old', description: { version: 2 } })
-
 test('a name resolves to a digest and its platforms', async () => {
   const client = new ApiClient()
   const digest = `sha256:${'0a'.repeat(32)}`
@@ -49,11 +46,10 @@ test('a name that no registry has resolves to an image that was loaded into a no
     node({
       id,
       status: { state: 'ready', addr: '10.0.0.3' },
-      description: { version: 3, imagePort: 2_377, loadedImages: [{ ...loaded, digest }] },
+      description: { imagePort: 2_377, loadedImages: [{ ...loaded, digest }] },
     })
   const ask = (...workers: readonly Node[]) => {
-    const own = (SMALL_WORLD.nodes ?? []).map(({ id }) => node({ id, description: { version: 3 } }))
-    const nodes = [...own, ...workers]
+    const nodes = [...(SMALL_WORLD.nodes ?? []), ...workers]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
     client.backend.images.registry.set('shop:7', new SwarmError('permission-denied', 'no access'))
     return client.ask('GET /distribution/shop:7/json')
@@ -64,7 +60,6 @@ test('a name that no registry has resolves to an image that was loaded into a no
     Platforms: [{ os: 'linux', architecture: 'amd64' }],
   })
   expect(await ask()).toMatchObject({ status: 401 })
-  expect(await ask(worker('n3', loaded.digest), RELEASED)).toMatchObject({ status: 409 })
   const other = `sha256:${'cd'.repeat(32)}`
   expect(await ask(worker('n3', loaded.digest), worker('n4', other))).toMatchObject({
     body: { message: expect.stringContaining('different images were loaded') },
@@ -93,26 +88,21 @@ test('an image that was loaded here is not replaced by that of another node', as
 test('a loaded image is pinned only if other nodes can get it from this node', async () => {
   const digest = `sha256:${'ab'.repeat(32)}`
   const image = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', sizeBytes: 500 }
-  const ask = (imagePort: number, ...others: readonly Node[]) => {
+  const ask = (imagePort: number) => {
     const loadedImages = [
       { ...emptyLoadedImage, ...image, name: 'docker.io/library/shop:7', volumes: [] },
     ]
-    const own = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
-      node({ id, description: { version: 3, imagePort, loadedImages } }),
+    const nodes = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
+      node({ id, description: { imagePort, loadedImages } }),
     )
-    const nodes = [...own, ...others]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
     client.backend.images.own.set('shop:7', { ...image, platforms: [], taggedMs: 1 })
     return client.ask('GET /distribution/shop:7/json')
   }
 
   expect(await ask(2_377)).toMatchObject({ status: 200, body: { Descriptor: { digest } } })
-  // An `imagePort` of 0 means that the node does not serve its images to other nodes. This is the
-  // case while any manager is too old to know that field.
+  // An `imagePort` of 0 means that the node does not serve its images to other nodes.
   expect(await ask(0)).toMatchObject({ status: 409 })
-  expect(await ask(2_377, RELEASED)).toMatchObject({ status: 409 })
-  const gone = node({ id: 'old', status: { state: 'down' }, description: { version: 2 } })
-  expect(await ask(2_377, gone)).toMatchObject({ status: 200 })
 })
 
 test.each([

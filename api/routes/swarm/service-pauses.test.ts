@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../test/backend.ts'
-import { cluster, service, task } from '../../../test/build.ts'
+import { service, task } from '../../../test/build.ts'
 
 const withImage = (image: string) => ({ container: { image } })
 
@@ -10,7 +10,7 @@ const withImage = (image: string) => ({ container: { image } })
  * Returns an API client for a cluster in which an update from `web:1` to `web:2` has begun but has
  * not created a task yet.
  */
-function newClient(state: 'updating' | 'rollback-started', clusterVersion = 3): ApiClient {
+function newClient(state: 'updating' | 'rollback-started'): ApiClient {
   const mode = { kind: 'replicated', replicated: { replicas: 2 } } as const
   const web = service({
     id: 'web',
@@ -30,8 +30,7 @@ function newClient(state: 'updating' | 'rollback-started', clusterVersion = 3): 
       status: { state: 'running' },
     }),
   )
-  const clusters = [cluster({ clusterVersion })]
-  return new ApiClient(new TestBackend({ ...SMALL_WORLD, clusters, services: [web], tasks }))
+  return new ApiClient(new TestBackend({ ...SMALL_WORLD, services: [web], tasks }))
 }
 
 async function observe(client: ApiClient): Promise<readonly unknown[]> {
@@ -58,10 +57,4 @@ test.each([
   expect((await client.ask('POST /tsswarm/v1/services/web/pause')).body).toEqual({
     message: 'service web has no unfinished update or rollback',
   })
-})
-
-test('a pause is refused until all managers support it', async () => {
-  const reply = await newClient('updating', 2).ask('POST /tsswarm/v1/services/web/pause')
-
-  expect(reply.text).toContain('pausing an update')
 })

@@ -1,7 +1,6 @@
 /**
  * Handles dry runs of creating or updating a service. A dry run reports what would change and where
- * the tasks would run. Dry runs have their own route, so that a daemon without this feature rejects
- * the request instead of making the change.
+ * the tasks would run.
  */
 
 import { listDivisions } from '../../../manager/model/claims/divisions.ts'
