@@ -745,7 +745,7 @@ describe('the node', () => {
           swarm: 'active/manager',
           ostype: 'linux',
           'docker-experimental': 'false',
-          server: 'Docker/0.1.0 (linux)',
+          server: 'Docker/0.1.0+1-0-0.test (linux)',
           'cache-control': 'no-cache, no-store, must-revalidate',
         },
       })

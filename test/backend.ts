@@ -114,7 +114,7 @@ const LOCAL: LocalNode = {
   isManager: true,
   addr: '10.0.0.1',
   hostname: 'alpha',
-  version: '0.1.0',
+  version: '0.1.0+1-0-0.test',
   platform: { architecture: 'x86_64', os: 'linux' },
   kernelVersion: '6.1.0',
   cgroupVersion: '2',
