@@ -4,7 +4,7 @@
  */
 
 import { defined } from '../lib/assert.ts'
-import type { CommandSpec, Entry, FlagSpec, Loaded } from './command.ts'
+import type { CommandSpec, Entry, Loaded } from './command.ts'
 import { inGroups } from './help-groups.ts'
 import { withNodeFlag } from './node-flag.ts'
 
@@ -295,11 +295,7 @@ export async function loadEntry(entry: Entry): Promise<Loaded> {
     : { entry, commands: loaded, isGroup: true }
 }
 
-/** Loads all commands, without the hidden ones and without hidden flags. */
-export async function loadAll(): Promise<readonly Loaded[]> {
-  const isShown = ({ isHidden }: Entry | FlagSpec): boolean => !isHidden
-  return (await Promise.all(ENTRIES.filter(isShown).map(loadEntry))).map((loaded) => ({
-    ...loaded,
-    commands: loaded.commands.map((spec) => ({ ...spec, flags: spec.flags.filter(isShown) })),
-  }))
+/** Loads all commands, without the hidden ones. */
+export function loadAll(): Promise<readonly Loaded[]> {
+  return Promise.all(ENTRIES.filter(({ isHidden }) => !isHidden).map(loadEntry))
 }

@@ -78,8 +78,6 @@ export type FlagSpec = {
   readonly ifRepeated?: string
   /** The heading in the help (`help-groups.ts`). */
   readonly group?: string
-  /** Whether this is a former spelling, which works but is shown nowhere. */
-  readonly isHidden?: boolean
 }
 
 export type CommandSpec = {
@@ -170,8 +168,8 @@ export function addCommand(
 }
 
 function addFlag(command: Command, spec: FlagSpec): void {
-  const { flags, help, isList, ifRepeated, group, isHidden } = spec
-  const option = new Option(flags, help).hideHelp(isHidden ?? false)
+  const { flags, help, isList, ifRepeated, group } = spec
+  const option = new Option(flags, help)
   const heading = `${group ?? 'Options'}:`
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
   if (ifRepeated !== undefined)
@@ -225,38 +223,6 @@ function flagsOf(
     },
     list: (name) => asTexts(find(name)),
   }
-}
-
-/**
- * Declares a command that does one part of the work of `base`. It has the flags that `flags` names,
- * and runs `base` as if the flag `implied` were given too. If that flag takes a value, it gets the
- * first argument.
- */
-export function deriveCommand(
-  base: CommandSpec,
-  {
-    implied,
-    flags: names,
-    ...own
-  }: Pick<CommandSpec, 'name' | 'summary' | 'args' | 'examples'> & {
-    readonly flags: readonly string[]
-    readonly implied?: string
-  },
-): CommandSpec {
-  const kept = base.flags.filter(({ flags }) => names.includes(nameOfFlag(flags)))
-  const isOwn = (name: string): boolean => name === 'json' || names.includes(name)
-  const run = (given: Invocation): Promise<void> => {
-    const { isGiven, has, choice, text, list } = given.flags
-    const flags: Flags = {
-      isGiven: (name) => (isOwn(name) ? isGiven(name) : name === implied),
-      has: (name) => (isOwn(name) ? has(name) : name === implied),
-      choice: (name) => (isOwn(name) ? choice(name) : name === implied || undefined),
-      text: (name) => (isOwn(name) ? text(name) : name === implied ? given.args[0] : undefined),
-      list: (name) => (isOwn(name) ? list(name) : []),
-    }
-    return base.run({ ...given, flags })
-  }
-  return { ...own, flags: kept.map(({ group: _group, isHidden: _isHidden, ...flag }) => flag), run }
 }
 
 function asTexts(value: unknown): readonly string[] {

@@ -20,6 +20,9 @@ beforeEach(async () => {
 
 afterEach(() => swarm.close())
 
+const NO_BACKUPS =
+  "swarm: nothing is backed up yet: run 'tsswarm swarm update --backup-to s3:HOST/BUCKET'\n"
+
 describe('swarm', () => {
   test('init prints how to join; a second one is refused', async () => {
     const fresh = await CliSwarm.start(
@@ -31,7 +34,7 @@ describe('swarm', () => {
 
     expect(first).toEqual({
       code: 0,
-      err: '',
+      err: NO_BACKUPS,
       out: [
         'Swarm initialized: current node (node1) is now a manager.',
         '',

@@ -1,9 +1,9 @@
 /** `tsswarm route` lists the routes of services, and changes their settings (docs/routes.md). */
 
-import { type CommandSpec, deriveCommand, type Invocation } from '../command.ts'
+import type { CommandSpec, Invocation } from '../command.ts'
 import { listRouteWarnings } from '../route/announce.ts'
 import { formatCertificate } from '../route/certificate-cell.ts'
-import { updateCommand } from '../route/settings.ts'
+import { printSettings, updateCommand } from '../route/settings.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 export const routeCommands: readonly CommandSpec[] = [
@@ -16,13 +16,14 @@ export const routeCommands: readonly CommandSpec[] = [
     examples: ['tsswarm route ls'],
     run: listRoutes,
   },
-  deriveCommand(updateCommand, {
+  {
     name: 'inspect',
     summary: 'Show the settings of routers and certificates',
     args: '',
     flags: [],
     examples: ['tsswarm route inspect'],
-  }),
+    run: async (given) => printSettings(given, await given.client.ask('GET /routing', {})),
+  },
   updateCommand,
 ]
 

@@ -116,7 +116,7 @@ const deployCommand: CommandSpec = {
       { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
       { flags: '--no-store-files', help: 'Do not store the Compose files with the revision' },
       { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
-      { flags: '--no-rollback', help: 'Keep a failed deployment, even with production settings' },
+      { flags: '--no-rollback', help: 'Keep a failed deployment' },
       ...WAIT_FLAGS,
     ],
   ),

@@ -277,7 +277,7 @@ test('a stack keeps the translation of its Traefik labels, and their guards', as
   expect((await swarm.run('route', 'ls')).out).toContain('site.test')
 })
 
-test('no tool swaps or drops a volume without the production settings', async () => {
+test('no tool swaps or drops a volume', async () => {
   const agent = await connect()
   await swarm.run('swarm', 'update', '--production=false')
   const mounting = (mount: string, data = {}) =>

@@ -1,6 +1,7 @@
 /** `tsswarm route update` shows and changes the settings of the routers and of ACME. */
 
 import { at, type Json, objectAt, setAt, textAt } from '../../lib/json/json.ts'
+import type { Reply } from '../../rules/api/operations.ts'
 import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
 import { parseHost } from '../../rules/routes/parse-route.ts'
 import { DEFAULT_ROUTERS, HEADER_BYTES, listLostGuards } from '../../rules/routes/route.ts'
@@ -216,7 +217,8 @@ export const updateCommand: CommandSpec = {
   run: changeSettings,
 }
 
-async function changeSettings({ flags, world, client }: Invocation): Promise<void> {
+async function changeSettings(given: Invocation): Promise<void> {
+  const { flags, world, client } = given
   let routing = await client.ask('GET /routing', {})
   const before = routing.Spec
   const body = editSettings(before, flags)
@@ -229,6 +231,10 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
   if (['node-label', 'preview-login', 'middleware-add'].some((name) => flags.isGiven(name)))
     for (const warning of listRouteWarnings(await client.ask('GET /routes', {}), [], world.nowMs()))
       world.warn(warning)
+  printSettings(given, routing)
+}
+
+export function printSettings({ flags, world }: Invocation, routing: Reply<'GET /routing'>): void {
   for (const subnet of routing.Spec.TrustedProxies?.filter((each) => each.endsWith('/0')) ?? [])
     world.warn(
       `warning: with the trusted proxy ${subnet}, whoever reaches a router can claim any address, and so pass allow, deny and rate: name only the subnets of your proxies`,

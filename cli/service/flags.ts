@@ -107,7 +107,7 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--update-delay <DURATION>', help: 'Delay between task updates (default 0s)' },
   {
     flags: '--update-order <ORDER>',
-    help: 'Update order: stop-first or start-first (default stop-first, unless production settings choose)',
+    help: 'Update order: stop-first or start-first (default: start-first where that is safe)',
   },
   {
     flags: '--update-monitor <DURATION>',
@@ -137,7 +137,7 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--rollback-delay <DURATION>', help: 'Delay between task rollbacks (default 0s)' },
   {
     flags: '--rollback-order <ORDER>',
-    help: 'Rollback order: stop-first or start-first (default stop-first, unless production settings choose)',
+    help: 'Rollback order: stop-first or start-first (default: start-first where that is safe)',
   },
   {
     flags: '--rollback-monitor <DURATION>',
@@ -244,7 +244,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   },
   {
     flags: '--reach <WHAT>',
-    help: 'Let the tasks reach what production settings close: swarm-ports or cloud-metadata',
+    help: 'Let the tasks reach what is closed by default: swarm-ports or cloud-metadata',
     isList: true,
   },
   {

@@ -157,7 +157,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
   const ExpectedRevision = expectedRevision(flags.text('expect'))
-  const expiry = { ...readExpiry(flags, stored), ...(await readDataFlags(given, stored)) }
+  const expiry = { ...readExpiry(flags), ...(await readDataFlags(given, stored)) }
   const { edit: RouteEdit, faults } = prepareRoutes(flags, { project, stack, stored })
   if (faults.length > 0) await throwAllFaults(given, whole, faults)
   const isPreview = isPreviewOf(flags, stored)

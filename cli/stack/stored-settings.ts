@@ -11,8 +11,6 @@ export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Pr
   /** For the variables that another token has written or removed, its name in place of the value. */
   readonly authors?: StoredEnv
   readonly envRevision: number
-  /** Whether the daemon is too old to give a preview data. */
-  readonly ignoresData?: boolean
 }
 
 /** A caller who may not read them gets none. The leader refuses its deployment if there are any. */
@@ -21,11 +19,9 @@ export async function fetchSettings(
   name: string,
 ): Promise<StoredSettings> {
   let hasVariables = false
-  let ignoresData = true
   try {
     const { Routes, Services, ...shown } = await client.ask('GET /stacks/:name/settings', { name })
     hasVariables = shown.Variables.length > 0
-    ignoresData = !shown.KnowsDataFrom
     // The audit log records each call for the values. A removed variable has an author too.
     const {
       Revision,
@@ -39,12 +35,12 @@ export async function fetchSettings(
       Authors.map((v) => ({ file: v.File, name: v.Name, value: v.Token })),
     )
     const { Preview } = shown
-    return { Routes, Services, env, authors, envRevision: Revision, Preview, ignoresData }
+    return { Routes, Services, env, authors, envRevision: Revision, Preview }
   } catch (error) {
     if (!isCode(error, 'permission-denied')) throw error
     if (hasVariables)
       world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
-    return { Routes: [], Services: [], env: new Map(), envRevision: 0, ignoresData }
+    return { Routes: [], Services: [], env: new Map(), envRevision: 0 }
   }
 }
 

@@ -63,7 +63,7 @@ export type ServiceRow = {
   readonly Schedule?: ScheduleRow | undefined
   /** The image of the previous spec. Empty if the service cannot be rolled back. */
   readonly PreviousImage: string
-  /** What the tasks may reach although the production settings close it. */
+  /** What the tasks may reach although it is closed by default. */
   readonly Reach: readonly string[]
   readonly Ports: readonly PortRow[]
   /** The first TCP port that the image of a running task exposes. */

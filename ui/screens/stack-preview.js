@@ -66,7 +66,7 @@ function KeepDialog({ stack, reload, onClose }) {
   }
   return html`
     <${ActionDialog} title=${`Keep ${stack}`} verb="Keep" words=${['stack', 'keep', stack]} ...${{ run, onClose }}>
-      <p>This makes it an ordinary stack, which does not expire. With production settings, its volumes get their protection now, which stops their tasks once.</p>
+      <p>This makes it an ordinary stack, which does not expire. Its volumes get their mirrors and backups now, which can stop their tasks once.</p>
     <//>`
 }
 
