@@ -127,7 +127,8 @@ describe('swarm', () => {
 
       const result = await fresh.run(...words)
 
-      expect(result).toMatchObject({ code: 0, err: 'WARNING: the kernel has no VXLAN\n' })
+      const err = `WARNING: the kernel has no VXLAN\n${words[0] === 'init' ? NO_BACKUPS : ''}`
+      expect(result).toMatchObject({ code: 0, err })
       await fresh.close()
     },
   )

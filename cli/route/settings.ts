@@ -239,7 +239,10 @@ export function printSettings({ flags, world }: Invocation, routing: Reply<'GET 
     world.warn(
       `warning: with the trusted proxy ${subnet}, whoever reaches a router can claim any address, and so pass allow, deny and rate: name only the subnets of your proxies`,
     )
-  if (flags.has('json')) return world.print(JSON.stringify(routing))
+  if (flags.has('json')) {
+    world.print(JSON.stringify(routing))
+    return
+  }
   const spec = routing.Spec
   const rows = [
     ...SETTINGS.map(({ name, path, unset, isHidden }) => {
