@@ -44,8 +44,6 @@ export async function run(args: readonly string[]): Promise<void> {
       logs: { type: 'string' },
     },
   })
-  if (values.floating && values.released)
-    throw new Error('the last release has no floating address')
   if (values.production && (values.floating || values.released))
     throw new Error('--production excludes --floating and --released')
   if (values.saturate !== undefined && !values.production)
