@@ -18,7 +18,7 @@ export const SHUTDOWN_MAX_MS: number = 24 * HOUR_MS
 export const STOP_MAX_MS: number = 570 * SECOND_MS
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
 const KILL_MARGIN_MS = 10 * SECOND_MS
-/** How long the managers may be silent. This outlasts an election. Older managers never answer. */
+/** How long the managers may be silent. This outlasts an election. */
 const SILENCE_MS = 15 * SECOND_MS
 /** A node without volumes loses nothing if it goes unheard. */
 const IDLE_SILENCE_MS = 3 * SECOND_MS

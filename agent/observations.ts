@@ -106,7 +106,7 @@ export function withObservation(record: TaskRecord, seen: Observation): TaskReco
 
 function begin(watched: Watched, { task, status }: TaskRecord): Look {
   watched.isUnderWay = true
-  return { task, pid: status.container?.pid ?? 0, includesVolumes: false }
+  return { task, pid: status.container?.pid ?? 0 }
 }
 
 function isObservable({ task, status, container }: TaskRecord): boolean {

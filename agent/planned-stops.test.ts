@@ -212,8 +212,8 @@ describe('the shutdown of the host', () => {
 
   test.each([
     ['a handover that does not end', { isHandingOver: true }, SHUTDOWN_MAX_MS - 2 * 20_000],
-    ['older managers', {}, 15_000],
-    ['older managers, without volumes,', { homes: [] }, 3_000],
+    ['silent managers', {}, 15_000],
+    ['silent managers, without volumes,', { homes: [] }, 3_000],
   ])('waits for %s only so long', (_, orders, waitMs) => {
     const host = shuttingDown()
     order(host, orders)

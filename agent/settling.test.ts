@@ -193,12 +193,13 @@ test('a leader of the previous release gets no second writer, and learns why', (
     change(5, 6, { updates: [after({ ...old, id: 't2' }, { needsFreeVolumes: true })] }),
   )
   scene.host.done('prepare t2')
-  scene.readAfter(10_000)
+  scene.readAfter(500)
   expect(scene.host.underway()).toEqual([])
   expect(scene.status?.activity?.volumeUse).toBe('it writes to a volume')
 
   scene.host.assign(change(6, 7, { updates: [{ ...old, desiredState: 'shutdown' }] }))
-  scene.readAfter(60_000)
+  scene.host.receive({ kind: 'networksSettled', networksSettled: { index: 7 } })
+  scene.readAfter(3_000)
   scene.host.done('stop t1')
   expect(scene.host.underway()).toContain('start t2')
 })

@@ -340,7 +340,7 @@ export class Worker {
 
   /** Ends the fenced tasks, because the host shuts down. */
   fenceAll(): void {
-    // Older managers may send each successor here too, so later tasks are left alone.
+    // The managers may send a successor here before they hear of the shutdown, so later tasks are left alone.
     this.#endingWithHost = new Set(
       [...this.#busy].filter(({ record }) => getStopAfterMs(record.task) > 0),
     )

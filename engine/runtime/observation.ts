@@ -5,7 +5,6 @@ export type Look = {
   readonly task: Task
   /** The container's first process. */
   readonly pid: number
-  readonly includesVolumes: false
 }
 
 export type Observation = {
@@ -13,7 +12,6 @@ export type Observation = {
   readonly ports: readonly number[] | undefined
   /** The TCP ports that are open only on localhost. */
   readonly localPorts: readonly number[]
-  readonly volumeUse?: string | undefined
 }
 
 /** The result of a look that could not tell anything. */

@@ -119,7 +119,7 @@ function findHost(view: View, id: string): ShieldedHost | undefined {
 
 function toHost({ id, status, member, description }: Node): ShieldedHost {
   const members = [member?.addr, member?.raftAddr].map((each) => /^(.*):(\d+)$/.exec(each ?? ''))
-  // An older node reports no listeners.
+  // A node that has just joined has reported no listeners yet.
   const { addresses = [], ports = [CONTROL_PORT, RAFT_PORT] } = description?.listeners ?? {}
   const known = [status?.addr, description?.dataPathAddr, ...members.map((each) => each?.[1])]
   return {

@@ -19,11 +19,11 @@ test.each([
   expect((await ask('POST /services/create', sized(bytes, mode))).status).toBe(status)
 })
 
-test('an administrator without the safeguards has a higher limit', async () => {
+test('an administrator has the same limit', async () => {
   const spec = sized(390_000, { Replicated: { Replicas: 100_000 } })
 
   expect((await new TokenWorld().admin('POST /services/create', spec)).text).toContain(
-    'at most 2781',
+    'at most 21 tasks',
   )
 })
 
@@ -31,7 +31,12 @@ test('a service above the limit can shrink, but not grow', async () => {
   const world = new TokenWorld()
   const ask = await world.asNew({ Name: 'ci', Role: 'deploy', Stacks: ['shop'] })
   const scaled = (Replicas: number): object => sized(390_000, { Replicated: { Replicas } })
-  await world.succeed('POST /services/create', scaled(60))
+  await world.succeed('POST /services/create', scaled(1))
+  for (const service of world.backend.store.view().services.by('name', 'shop_web')) {
+    const mode = { kind: 'replicated', replicated: { replicas: 60 } } as const
+    const object = { ...service, spec: service.spec && { ...service.spec, mode } }
+    world.backend.commit([{ kind: 'update', table: 'services', object }])
+  }
 
   expect((await world.update(ask, '/services/shop_web', scaled(55))).status).toBe(200)
   expect((await world.update(ask, '/services/shop_web', scaled(56))).text).toContain('a config')

@@ -8,10 +8,12 @@ import type { Node, Task } from '../../proto/gen/objects.ts'
 import { emptyMount, type Mount, type ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Availability, TaskState } from '../../proto/gen/types.ts'
 import { isTerminal } from '../../proto/task-state.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 import { getState } from '../model/task.ts'
 
+const STOP_FIRST: Part<ServiceSpec> = { update: DEFAULT_UPDATE }
 const START_FIRST: Part<ServiceSpec> = { update: { parallelism: 1, order: 'start-first' } }
 const ONE_AWAY: Part<ServiceSpec> = { disruptionBudget: { maxUnavailable: 1 } }
 /**
@@ -278,7 +280,7 @@ describe.each([
   })
 
   test('a waiting task stops when the last node that it could move to is drained', () => {
-    const story = begin({}, 1)
+    const story = begin(STOP_FIRST, 1)
     const [old] = story.wanted()
     const others = ['n1', 'n2', 'n3', 'n4'].filter((id) => id !== old?.nodeId)
     for (const id of others) story.set(id, 'pause')
@@ -293,7 +295,7 @@ describe.each([
   })
 
   test('a drain stops a task after half a minute if all other nodes have their one replica', () => {
-    const story = begin({ task: { placement: { maxReplicas: 1 } } }, 4)
+    const story = begin({ ...STOP_FIRST, task: { placement: { maxReplicas: 1 } } }, 4)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
 
@@ -304,8 +306,9 @@ describe.each([
   })
 
   test.each<[string, Part<ServiceSpec>, 'pause' | 'drain', number]>([
-    ['until the deadline, if others are paused', {}, 'pause', DEADLINE_MS],
-    ['half a minute, if all are drained', {}, 'drain', 30_000],
+    ['until the deadline, if others are paused', STOP_FIRST, 'pause', DEADLINE_MS],
+    ['half a minute, if all are drained', STOP_FIRST, 'drain', 30_000],
+    ['until the deadline, with the default order', {}, 'drain', DEADLINE_MS],
     ['until the deadline, starting first', START_FIRST, 'drain', DEADLINE_MS],
     ['until the deadline, with a budget', ONE_AWAY, 'drain', DEADLINE_MS],
   ])('a task waits for a node that has room: %s', (_what, spec, others, waitMs) => {

@@ -1,10 +1,12 @@
 /**
  * Tests the reaper: which old tasks it keeps or removes, and which it marks as orphaned.
  */
+
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { applyTo, cluster, node, type Part, service, storeWith, task } from '../../test/build.ts'
 import { changedTasks, Orchestration } from '../../test/orchestration.ts'
 import { SHORT_OUTAGE_MS } from '../model/disconnect.ts'
@@ -146,7 +148,7 @@ test('tasks of an update are kept until the update is over', () => {
   if (spec?.task === undefined) throw new Error('web has a spec')
   world.setSpec('web', {
     ...spec,
-    update: undefined,
+    update: DEFAULT_UPDATE,
     task: { ...spec.task, forceUpdate: 1 },
   })
   const made = world.wantedOf('web')[0]
@@ -163,7 +165,8 @@ test('tasks of an update are kept until the update is over', () => {
 
 test('tasks of updates are removed after a spec without changes ends the last update', () => {
   const world = withDead(0, 0)
-  const { spec } = world.getService('web')
+  const { spec: own } = world.getService('web')
+  const spec = own && { ...own, update: DEFAULT_UPDATE }
   if (spec?.task === undefined) throw new Error('web has a spec')
   world.setSpec('web', { ...spec, task: { ...spec.task, forceUpdate: 1 } })
   const [first] = world.wantedOf('web')

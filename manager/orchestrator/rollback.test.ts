@@ -242,7 +242,8 @@ describe.each([
   })
 
   test('a manual rollback during an update keeps tasks that were not replaced yet', () => {
-    const story = begin({ replicas: 3 })
+    const order = 'stop-first'
+    const story = begin({ replicas: 3, update: { order }, rollback: { order } })
     const before = story.tasks('old').map((task) => task.id)
     story.update()
 

@@ -766,7 +766,7 @@ describe.each([
   })
 
   function begin(shape: UpdateShape): UpdateStory {
-    return new UpdateStory(shape, isNewLeader)
+    return new UpdateStory({ update: { order: 'stop-first' }, ...shape }, isNewLeader)
   }
 
   /**

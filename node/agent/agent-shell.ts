@@ -323,7 +323,6 @@ export class AgentShell implements LoopPart {
       setTimeout(() => this.#persist(output), PERSIST_RETRY_MS).unref()
       return
     }
-    this.#options.leases?.confirm()
     this.#step({ kind: 'persisted', version: output.version })
   }
 

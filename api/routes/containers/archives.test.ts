@@ -98,16 +98,6 @@ describe('files', () => {
     expect([file, link]).toMatchObject([{ sizeBytes: 5 }, { kind: 'same', target: file?.name }])
   })
 
-  test('have the form that an older tsswarm command can unpack', async () => {
-    linkSync(join(root, 'data/a'), join(root, 'data/b'))
-    const { bytes } = await client.ask('GET /containers/there/archive?path=/data/.', undefined, {
-      'user-agent': 'tsswarm',
-    })
-    const entries = (await listEntries(bytes)).map(({ kind, name }) => `${kind} ${name}`)
-
-    expect(entries.toSorted()).toEqual(['file data/a', 'file data/b', 'folder data'])
-  })
-
   test('are sent as an archive with the metadata for Docker’s clients', async () => {
     const reply = await client.ask('GET /containers/there/archive?path=/data')
     const names: string[] = []
@@ -166,7 +156,6 @@ describe('files', () => {
   test.each([
     ['&noOverwriteDirNonDir=true', 'docker', 400],
     ['', 'tsswarm', 400],
-    ['', '', 400],
     ['&noOverwriteDirNonDir=false', 'tsswarm', 200],
     ['', 'docker', 200],
   ])('overwriting a folder with query "%s" from %s: %i', async (query, agent, code) => {

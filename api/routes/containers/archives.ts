@@ -16,11 +16,10 @@ import { isBytes } from '../../body.ts'
 import { nextMessage, outputOf, sendArchive } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
-import { getKnownVersion, isSet } from '../../query.ts'
+import { isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../../route.ts'
 import { formatTime } from '../../shape/objects.ts'
-import { OWN } from '../../shape/shape.ts'
 import { findContainer, getRunning } from './containers.ts'
 
 const PATH = '/containers/:id/archive'
@@ -135,11 +134,10 @@ async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
 /**
  * Returns whether a copy can overwrite a folder with a file, or the reverse. The default is true,
  * as in Docker. For the `tsswarm` command it is false, so that a typo cannot delete a folder.
- * Older versions of that command send no `User-Agent` header.
  */
 function mayReplaceKinds({ query, headers }: ApiRequest): boolean {
   const name = 'noOverwriteDirNonDir'
-  const isOwnClient = (headers['user-agent'] || 'tsswarm') === 'tsswarm'
+  const isOwnClient = headers['user-agent'] === 'tsswarm'
   return query.has(name) ? !isSet(query, name) : !isOwnClient
 }
 
@@ -166,11 +164,9 @@ async function openFiles(
   const task = await findContainer(api, ask.params['id'] ?? '')
   const stream = await api.backend.openContainer(task.nodeId)
   try {
-    // Older versions of the `tsswarm` command would silently leave out hard links.
-    const dockerForm = getKnownVersion(ask) !== OWN || isSet(ask.query, 'links')
     const order: ToContainer['body'] = {
       kind: 'readFiles',
-      readFiles: { taskId: task.id, path, onlyLook, dockerForm },
+      readFiles: { taskId: task.id, path, onlyLook, dockerForm: true },
     }
     await stream.send({ body: order })
     const messages = stream[Symbol.asyncIterator]()

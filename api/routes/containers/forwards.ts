@@ -68,11 +68,9 @@ async function open(api: Api, ask: ApiRequest, onlyCheck: boolean): Promise<Open
   } catch (cause) {
     stream.close()
     if (!(cause instanceof SwarmError)) throw cause
-    const reason =
-      cause.code === 'unimplemented'
-        ? 'the node runs an older version, which cannot forward ports: run "tsswarm upgrade"'
-        : cause.message
-    throw new SwarmError(cause.code, `task ${target.Task} on ${target.Node}: ${reason}`, { cause })
+    throw new SwarmError(cause.code, `task ${target.Task} on ${target.Node}: ${cause.message}`, {
+      cause,
+    })
   }
 }
 

@@ -22,19 +22,16 @@ test.each([
   expect((await ask('POST /services/create', publishing('b', 20_000, 1))).text).toContain(text)
 })
 
-test.each([
-  [{}, 1],
-  [{ statedVersion: 5 }, 0],
-])('with the production settings %j, a large range ends with %i', async (options, code) => {
+test('a large range is refused, with advice', async () => {
   const many = Array.from(
     { length: 4_001 },
     (_, at) => `{ target: 80, published: ${9_000 + at}, mode: host }`,
   )
   const file = `services: { turn: { image: x, ports: [${many}] } }`
 
-  const result = await deployAs(await startProduction(options), file, 'shop')
+  const result = await deployAs(await startProduction(), file, 'shop')
 
-  expect([result.code, result.err.includes('network_mode: host')]).toEqual([code, code === 1])
+  expect([result.code, result.err.includes('network_mode: host')]).toEqual([1, true])
 })
 
 test('the ports that a scope keeps for rollbacks have a share too', async () => {

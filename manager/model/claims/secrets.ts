@@ -9,7 +9,7 @@ import { findNightlyBackup, getProduction, listNightlySecrets } from '../product
 export type SecretClaim = {
   /**
    * The swarm's settings need an `active` secret. A `former` one still opens the backups that were
-   * made with it, and production settings that return use it again. Absent for a secret of a user.
+   * made with it. Absent for a secret of a user.
    */
   readonly ofSwarm: 'active' | 'former' | undefined
   /** The volumes whose backups or restores need it. */
@@ -25,9 +25,7 @@ export function findSecretClaim(view: View, name: string): SecretClaim | undefin
   const isNightly = (['volumes', 'swarm'] as const).some((subject) =>
     isIn(findNightlyBackup(production, subject)),
   )
-  if (isIn(cluster?.backupSchedule?.settings) || (isNightly && production.isOn))
-    return { ofSwarm: 'active', volumes }
-  if (isNightly) return { ofSwarm: 'former', volumes }
+  if (isIn(cluster?.backupSchedule?.settings) || isNightly) return { ofSwarm: 'active', volumes }
   const [first] = volumes
   if (first === undefined) return undefined
   const isFormer =

@@ -1,7 +1,11 @@
 /** Tests through the HTTP API that nobody takes a host, a port or a secret that has another owner. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { emptyHostCertificate, emptyIssuedCertificate } from '../../../proto/gen/routes.ts'
-import { emptyBackupSettings, emptyVolumeSettings } from '../../../proto/gen/specs.ts'
+import {
+  emptyBackupSettings,
+  emptyVolumeSettings,
+  type ServiceSpec,
+} from '../../../proto/gen/specs.ts'
 import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
 import { member, type Reply } from '../../../test/api-client.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../../../test/token-world.ts'
@@ -151,8 +155,8 @@ describe('a port of the swarm', () => {
     ask(`${STACKS}/shop`, { Services: [{ Spec }] })
 
   test.each([
-    [403, 7_950, {}],
-    [403, 7_999, { PublishMode: 'host' }],
+    [400, 7_950, {}],
+    [400, 7_999, { PublishMode: 'host' }],
     [403, 2_377, {}],
     [403, 7_946, {}],
     [403, 4_789, { Protocol: 'udp' }],
@@ -170,11 +174,8 @@ describe('a port of the swarm', () => {
     expect((await deploy(ask, publishing(number, port))).status).toBe(status)
   })
 
-  test('brings an administrator a warning, and with safeguards a refusal', async () => {
-    const created = await world.admin(CREATE, publishing(7_950))
-    expect(String(member(created.body, 'Warnings'))).toContain('7950/tcp, which mirrors')
-
-    await world.succeed(`POST ${PRODUCTION}`, {})
+  test('is refused to an administrator too', async () => {
+    await world.succeed(CREATE, publishing(8_080))
     const replies = [
       await world.admin(CREATE, { ...publishing(7_951), ...inStack('shop', 'other') }),
       await world.update(world.admin, '/services/shop_db', publishing(7_951)),
@@ -185,8 +186,16 @@ describe('a port of the swarm', () => {
   })
 
   test('stays with a service that has it, and returns in a rollback', async () => {
-    await deploy(world.admin, publishing(7_950))
-    await world.succeed(`POST ${PRODUCTION}`, {})
+    await deploy(world.admin, publishing(7_949))
+    const view = world.backend.store.view()
+    const older = (spec: ServiceSpec): ServiceSpec => {
+      const ports = spec.endpoint?.ports.map((port) => ({ ...port, publishedPort: 7_950 })) ?? []
+      return { ...spec, endpoint: spec.endpoint && { ...spec.endpoint, ports } }
+    }
+    for (const service of view.services.by('name', 'shop_db')) {
+      const object = { ...service, spec: service.spec && older(service.spec) }
+      world.backend.commit([{ kind: 'update', table: 'services', object }])
+    }
 
     expect((await deploy(shop, publishing(7_950, {}, 'web:2'))).status).toBe(200)
     expect((await deploy(shop, publishing(8_080))).status).toBe(200)

@@ -1,9 +1,7 @@
 /** Tests when an update starts a new task while the old one can still write to its volume. */
 import { expect, test } from 'vitest'
 import { emptyActivity } from '../../../proto/gen/objects.ts'
-import { emptyProduction } from '../../../proto/gen/production.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
-import { cluster } from '../../../test/build.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../../test/volume-swarm.ts'
 
 const START_FIRST = { update: { ...DEFAULT_UPDATE, order: 'start-first' } } as const
@@ -24,8 +22,7 @@ test.each<[string, Wanted, number]>([
   'an update of %s, which hold no file, runs the right number of tasks in a slot',
   (_, part, count) => {
     const wanted = { mounts: ['data'], ...part }
-    const clusters = [cluster({ production: { ...emptyProduction, isOn: true }, rootCa: {} })]
-    const swarm = new VolumeSwarm({ clusters, nodes: [volumeNode('n1')] })
+    const swarm = new VolumeSwarm({ nodes: [volumeNode('n1')] })
     swarm.create('web', wanted)
     swarm.pass(60_000)
     const activity = { ...emptyActivity, listeningPorts: [80] }
