@@ -192,7 +192,7 @@ class TestInspection implements ContainerInspection {
   readFiles(_taskId: string, path: string, take: FileReceiver): Promise<void> {
     return this.#find(path, async (found, stat) => {
       await take.found(stat)
-      for await (const data of pack(found.handle, { ...found, ...chooseForm(path, take) }))
+      for await (const data of pack(found.handle, { ...found, ...chooseForm(path) }))
         await take.data(data)
     })
   }

@@ -11,7 +11,6 @@ import { SwarmError } from '../../lib/errors.ts'
 import { HardLinks } from '../../lib/io/hard-links.ts'
 import { type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import { trimEndOf } from '../../lib/trim-end.ts'
-import type { FileReceiver } from '../runtime/runtime.ts'
 import { entryOf, type FindMounted, fdPathOf, O_PATH } from './open-in-root.ts'
 
 /**
@@ -46,13 +45,9 @@ export function nameInArchive(path: string): string {
   return posix.basename(path) === '.' ? '.' : posix.basename(posix.normalize(path)) || '/'
 }
 
-/** Returns the options that give the archive of `path` the form that its receiver expects. */
-export function chooseForm(
-  path: string,
-  { isDockerForm }: FileReceiver,
-): Pick<PackOptions, 'name' | 'links'> {
-  if (isDockerForm) return { name: nameInArchive(path), links: new HardLinks() }
-  return { name: posix.basename(posix.normalize(path)) }
+/** Returns the options that give the archive of `path` Docker's form. */
+export function chooseForm(path: string, _take?: unknown): Pick<PackOptions, 'name' | 'links'> {
+  return { name: nameInArchive(path), links: new HardLinks() }
 }
 
 /**

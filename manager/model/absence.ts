@@ -2,7 +2,6 @@
 
 import { emptyNodeStatus, type Instant, type Node } from '../../proto/gen/objects.ts'
 import { type CodedMessage, hasReason, newMessage } from '../../rules/reasons/codes.ts'
-import type { View } from '../store/view.ts'
 import { withNodeStatus } from './node.ts'
 
 type Absence = 'silent' | 'left' | 'shutDown' | 'notReturned' | 'awaited' | 'restored'
@@ -21,7 +20,7 @@ export const ABSENCES: Readonly<Record<Absence, CodedMessage>> = {
   restored: newMessage('the swarm was restored from a backup', ['restored']),
 }
 
-type Moment = { readonly view?: View; readonly now: number; readonly wallMs: number }
+type Moment = { readonly now: number; readonly wallMs: number }
 
 /** Marks a node as down. It has certainly had no contact in the last `silentMs`. */
 export function toDownNode(moment: Moment, node: Node, why: CodedMessage, silentMs = 0): Node {

@@ -6,7 +6,7 @@
 
 import { LEFTOVER_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
-import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
+import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
   Annotations,
   EndpointSpec,
@@ -178,11 +178,6 @@ export function holdsAddressesUnplaced(task: Task): boolean {
 /** Returns the error of a task for which the network has no address. */
 export function formatFull({ spec, ipam: [first] }: Network): string {
   return `network ${spec?.annotations?.name} has no free address left in ${first?.range || first?.subnet}`
-}
-
-/** Returns the nodes whose agents cannot follow a change of a network that is in use. */
-export function listRigidNodes(_view: View): readonly Node[] {
-  return []
 }
 
 /** Returns the overlay networks for which nobody has decided whether they are encrypted. */

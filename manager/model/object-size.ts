@@ -73,7 +73,7 @@ export function checkObjectSizes(view: View, changes: readonly Change[]): void {
 }
 
 /** Refuses many tasks with a large spec. A service that is above the limit may keep its size. */
-export function checkTaskBytes(view: View, changes: readonly Change[], _isStrict?: boolean): void {
+export function checkTaskBytes(view: View, changes: readonly Change[]): void {
   const measureExcess = (spec: ServiceSpec | undefined): number =>
     spec === undefined ? 0 : Math.max(0, encodeServiceSpec(spec).length - USUAL_SPEC_BYTES)
   for (const [id, spec] of listNewSpecs(changes)) {

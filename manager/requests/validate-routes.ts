@@ -81,8 +81,6 @@ export function checkBehindLogin(view: View, service: Service): void {
     )
 }
 
-export function requireLogins(_view: View): void {}
-
 function checkService(view: View, service: Service): void {
   const { routes, error } = readRoutes(service.spec, getRoutingSpec(view).middlewares)
   if (error !== '') throw refusal(error)

@@ -1,5 +1,5 @@
 /** Tests the daemon's leases together with the keeper's fence, on a clock that the tests move. */
-import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -54,7 +54,7 @@ function restartKeeper(): void {
       signals.at(-1)?.[0] === SIGKILL ? undefined : (sent) => signals.push([sent, passedMs]),
     log: silentLog,
   })
-  keeper.resume(join(folder, 'state'))
+  keeper.watch()
 }
 
 function renew(isStopping = false): void {
@@ -135,27 +135,15 @@ test('a lease that cannot be renewed is given up', () => {
   expect(signals).toEqual([])
 })
 
-test('a new keeper ignores the leases if a release without leases has run since', () => {
-  renew()
-  const later = new Date(Date.now() + 60_000)
-  writeFileSync(join(folder, 'state'), '')
-  utimesSync(join(folder, 'state'), later, later)
-
-  restartKeeper()
-  pass(60_000)
-
-  expect(signals).toEqual([])
-})
-
 test('an overdue task gets its grace period only if it had no lease', () => {
   const overdue = [{ task: TASK, ...getKeeperTimes(TASK, [], 0), isStopping: true }]
   const nowBootMs = readBootMs()
   const readKillMs = (): number | undefined => new FenceFiles(folder).readLeases()[0]?.killBootMs
 
   leases.set(overdue)
-  const afterUpgrade = readKillMs()
+  const withoutLease = readKillMs()
   newLeases().set(overdue)
 
-  expect(afterUpgrade).toBeGreaterThan(nowBootMs + container.stopGraceMs)
+  expect(withoutLease).toBeGreaterThan(nowBootMs + container.stopGraceMs)
   expect(readKillMs()).toBe(18_000)
 })

@@ -34,7 +34,7 @@ export class FenceLeases {
 
   /** Replaces all leases. It must be called before any of the tasks is started. */
   set(tasks: readonly FencedTask[]): void {
-    // After an upgrade from a release without leases, an overdue task still gets its grace period.
+    // An overdue task that has no lease yet still gets its grace period.
     this.#earliestBootMs ??=
       this.#options.files.readLeases().length === 0 ? readBootMs() + KEEPER_LAG_MS : 0
     const earliestBootMs = this.#earliestBootMs

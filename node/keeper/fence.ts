@@ -1,16 +1,9 @@
-/**
- * Stops the tasks whose leases have run out, because their daemon hangs or is dead
- * (docs/disconnect.md). `node/agent/fence-leases.ts` chooses the times, and renews the leases.
- */
-import { statSync } from 'node:fs'
 import { constants } from 'node:os'
 import type { Log } from '../../lib/log.ts'
 import type { FenceFiles, Lease } from '../io/fence-files.ts'
 
 /** Timers stand still while the host is suspended, so the clock is read this often. */
 const CHECK_MS = 500
-/** The daemon writes the leases again right after it has saved the agent's state. */
-const SAVE_LAG_MS = 2_000
 
 export type FenceOptions = {
   readonly files: FenceFiles
@@ -28,15 +21,6 @@ export class Fence {
 
   constructor(options: FenceOptions) {
     this.#options = options
-  }
-
-  /**
-   * Takes over the leases that the last keeper watched. If the agent's state is newer than they
-   * are, a daemon of a release without leases has run since, and its tasks must go on.
-   */
-  resume(agentStatePath: string): void {
-    const savedMs = statSync(agentStatePath, { throwIfNoEntry: false })?.mtimeMs ?? 0
-    if (savedMs <= this.#options.files.readWrittenMs() + SAVE_LAG_MS) this.watch()
   }
 
   /** Watches the leases until none is left that a running task has. */

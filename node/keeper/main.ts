@@ -109,7 +109,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   })
   process.on('SIGTERM', () => void end(false))
   await server.listen(paths.keeperSocket)
-  fence.resume(join(paths.stateDirectory, 'agent', 'state'))
+  fence.watch()
   resolver.reopen()
   await ports.reopen()
   await relay.reopen()

@@ -175,7 +175,7 @@ describe('a token with a scope', () => {
 
 describe('the login of previews', () => {
   const PreviewLogin = 'auth_proxy:80/,login-header=X-User'
-  const web = (options = '', more = {}) => routed('pr-1', 'web', `pr.test:80${options}`, more)
+  const web = (options = '', more = {}) => routed('pr-1', 'web', `pr-1.test:80${options}`, more)
   let ci: Asker
 
   beforeEach(async () => {
@@ -184,12 +184,12 @@ describe('the login of previews', () => {
 
   test("comes before a preview's own login, whatever its services are called", async () => {
     await setRouting({ PreviewLogin })
-    const own = routed('pr-1', 'auth_proxy', 'own.test:80')
+    const own = routed('pr-1', 'auth_proxy', 'own.pr-1.test:80')
 
     expect(await deploy(ci, 'pr-1', [web(',login=web:80'), own], PREVIEW)).toBe('')
 
-    expect(listAsked('pr.test')).toEqual(['auth_proxy', 'pr-1_web'])
-    expect([listAsked('own.test'), listAsked('auth.test')]).toEqual([['auth_proxy'], []])
+    expect(listAsked('pr-1.test')).toEqual(['auth_proxy', 'pr-1_web'])
+    expect([listAsked('own.pr-1.test'), listAsked('auth.test')]).toEqual([['auth_proxy'], []])
     expect((await ci(`GET ${API}/routes`)).text).toContain('["auth_proxy:80/","pr-1_web:80/"]')
   })
 
@@ -204,12 +204,12 @@ describe('the login of previews', () => {
       expect(await send(ci, `POST ${API}/stacks/pr-1/rollback?revision=${revision}`)).toContain(
         'only previews',
       )
-    expect(listAsked('pr.test', book)).toEqual(['auth_proxy'])
+    expect(listAsked('pr-1.test', book)).toEqual(['auth_proxy'])
 
     await world.succeed(`DELETE ${API}/stacks/pr-1/expiry`)
     book.apply(view(), [{ kind: 'remove', table: 'stackSettings', id: '' }])
 
-    expect(listAsked('pr.test', book)).toEqual([])
+    expect(listAsked('pr-1.test', book)).toEqual([])
   })
 
   test('leaves no published port or TCP route', async () => {
