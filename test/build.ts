@@ -107,27 +107,33 @@ export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort 
 /** Returns a ready worker with 4 CPUs and 8 GiB of memory. The hostname defaults to the id. */
 export function node(part: Part<Node> = {}): Node {
   const id = part.id ?? 'node1'
-  return toCodedNode(
-    build(NODE, NODE_DEFAULT, [
-      { id, description: { hostname: id }, certificateRole: part.spec?.role ?? 'worker' },
-      part,
-    ]),
+  return frozen(
+    toCodedNode(
+      build(NODE, NODE_DEFAULT, [
+        { id, description: { hostname: id }, certificateRole: part.spec?.role ?? 'worker' },
+        part,
+      ]),
+    ),
   )
 }
 
 /** Returns a replicated service with one replica. The name defaults to the id. */
 export function service(part: Part<Service> = {}): Service {
   const id = part.id ?? 'service1'
-  return toCodedService(
-    build(SERVICE, SERVICE_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part]),
+  return frozen(
+    toCodedService(
+      build(SERVICE, SERVICE_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part]),
+    ),
   )
 }
 
 /** Returns a new task in slot 1 of `service1`, with desired state running and no node. */
 export function task(part: Part<Task> = {}): Task {
   const name = part.serviceId ?? 'service1'
-  return toCodedTask(
-    build(TASK, TASK_DEFAULT, [{ serviceId: name, serviceAnnotations: { name } }, part]),
+  return frozen(
+    toCodedTask(
+      build(TASK, TASK_DEFAULT, [{ serviceId: name, serviceAnnotations: { name } }, part]),
+    ),
   )
 }
 

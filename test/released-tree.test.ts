@@ -14,8 +14,8 @@ test('a clone without the released commit is refused, with the command that gets
   try {
     execFileSync('git', ['init', '--quiet', folder])
 
-    expect(() => makeReleasedTree('1e3fb36', folder)).toThrow(
-      /lacks the released commit 1e3fb36: get it with `git fetch --unshallow`/,
+    expect(() => makeReleasedTree('5cd770a', folder)).toThrow(
+      /lacks the released commit 5cd770a: get it with `git fetch --unshallow`/,
     )
   } finally {
     rmSync(folder, { recursive: true })

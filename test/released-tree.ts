@@ -13,10 +13,10 @@ const ROOT = join(import.meta.dirname, '..')
 const LOCK = 'package-lock.json'
 
 /**
- * Returns the path to a released version's launcher. If the local Git repository does not have that
+ * Returns the path to the released version's launcher. If the local Git repository does not have that
  * version's commit, throws an error that shows how to fetch it.
  */
-export function makeReleasedTree(commit: string, root: string = ROOT): string {
+export function makeReleasedTree(commit: typeof LAST_RELEASE, root: string = ROOT): string {
   const folder = join(root, '.cache', 'released', commit)
   const launcher = join(folder, 'cli', 'tsswarm')
   if (existsSync(folder)) return launcher
@@ -53,8 +53,8 @@ function listPackages(folder: string): readonly string[] {
     .map((path) => `${path} ${textAt(packages, path, 'version')}`)
 }
 
-/** Returns the path to the archive that a released version's own builder makes for this machine. */
-export function makeReleasedArchive(commit: string): string {
+/** Returns the path to the archive that the released version's own builder makes for this machine. */
+export function makeReleasedArchive(commit: typeof LAST_RELEASE): string {
   const folder = join(makeReleasedTree(commit), '..', '..')
   const archive = join(folder, 'archive.tar.gz')
   if (existsSync(archive)) return archive

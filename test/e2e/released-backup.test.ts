@@ -64,7 +64,7 @@ test.each(releases)('a new host restores the swarm and the volume of %s', async 
 
   const { stdout, stderr } = await tsswarm(
     host,
-    ['init', '--restore', join(release, 'swarm.backup'), '--yes'],
+    ['backup', 'restore', join(release, 'swarm.backup'), '--yes'],
     {
       TSSWARM_BACKUP_PASSWORD: 'throwaway',
     },

@@ -1,20 +1,24 @@
 /**
- * Tests a rolling upgrade from released versions, host by host, and a downgrade of one
- * host. No task may be replaced, and DNS names, published ports, secrets and logs must work on all
- * hosts at every step. `upgrade-guide.test.ts` does the same with `tsswarm upgrade`.
+ * Tests a rolling upgrade from the released version, with and without production settings, while
+ * clients write to a database. No task may be replaced, and no row may be lost. DNS names, published
+ * ports, secrets and logs must work on all hosts at every step. `upgrade-guide.test.ts` does the same
+ * with `tsswarm upgrade`.
  */
 import { execFile } from 'node:child_process'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
+import { member } from '../api-client.ts'
 import { LAST_RELEASE, makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
-import { untilCopied } from './database.ts'
+import { Database, loadPostgres, untilCopied } from './database.ts'
+import { makeNewerTree } from './newer-tree.ts'
 import { waitFor } from './waits.ts'
 import { findWebFailure } from './web-load.ts'
 
 const PORT = 8_087
-const SERVICES = ['web', 'talker'] as const
+const SERVICES = ['web', 'talker', 'shop_db'] as const
 const CREATE = ['service', 'create', '--detach', '--replicas', '3', '--network', 'front']
 /**
  * A shell command that a task runs to check its networks and files. It uses only tools from the
@@ -23,9 +27,11 @@ const CREATE = ['service', 'create', '--detach', '--replicas', '3', '--network',
 const LOOK = `nslookup tasks.web 127.0.0.11 | grep -c "^Address: 10"
 for name in web tasks.web; do timeout 30 wget -qO- http://$name/ | cut -d" " -f1; done
 cat /run/secrets/token /settings`
+const LONG = { timeout: 60_000 }
 const SEEN = '3\nhello\nhello\nsecret settings'
 
 let cluster: Cluster
+let database: Database
 let released = ''
 let processes: readonly number[] = []
 let steps = 0
@@ -33,19 +39,25 @@ let isLoaded = false
 const failures: string[] = []
 let load: Promise<unknown> = Promise.resolve()
 
-/** Starts a cluster of a released version, and begins to call its published ports. */
-async function openReleased(commit: string): Promise<void> {
-  released = makeReleasedTree(commit)
-  cluster = await openCluster(33, { hosts: 3, managers: 3, program: released })
+/** Starts a swarm of the released version, and begins to write and to call its published ports. */
+async function openReleased(isProduction: boolean): Promise<void> {
+  released = makeReleasedTree(LAST_RELEASE)
+  // The released version's swarms have no production settings that the helper could turn off.
+  cluster = await openCluster(33, { hosts: 3, managers: 3, program: released, isProduction: true })
+  if (isProduction) await runReleased('swarm', 'update', '--production', '--yes')
+  await loadPostgres(cluster)
+  database = new Database(cluster, 'shop', PORT + 2)
+  await database.deploy(isProduction ? { size: '512m' } : undefined)
+  if (isProduction) await untilCopied(cluster, database.volume)
   const first = cluster.host(1)
-  await mustTsswarm(first, 'network', 'create', 'front')
+  await runReleased('network', 'create', 'front')
   await cluster.call(first, 'POST', '/secrets/create', newFile('token', 'secret '))
   await cluster.call(first, 'POST', '/configs/create', newFile('settings', 'settings'))
   const files = ['--secret', 'token', '--config', 'settings', '--publish', `${PORT}:80`]
-  await mustTsswarm(first, ...CREATE, '--name', 'web', ...files, IMAGE)
+  await runReleased(...CREATE, '--name', 'web', ...files, IMAGE)
   const count = 'i=0; while :; do i=$((i+1)); echo $i; sleep 0.2; done'
-  await mustTsswarm(first, ...CREATE, '--name', 'talker', IMAGE, 'sh', '-c', count)
-  for (const service of SERVICES) await cluster.untilRunning(first, service, 3)
+  await runReleased(...CREATE, '--name', 'talker', IMAGE, 'sh', '-c', count)
+  for (const service of ['web', 'talker']) await cluster.untilRunning(first, service, 3)
   processes = await listProcesses(first)
   // Hosts learn the addresses of new tasks shortly after the managers see the tasks running.
   await waitFor('DNS on all hosts to know all tasks', 30_000, async () =>
@@ -54,11 +66,18 @@ async function openReleased(commit: string): Promise<void> {
   await expectAllToWork()
   isLoaded = true
   load = callPorts()
+  database.startWriters()
+}
+
+/** Runs the released version's command against the first host. */
+async function runReleased(...args: readonly string[]): Promise<string> {
+  const env = { ...process.env, TSSWARM_HOST: `unix://${cluster.host(1).socket}` }
+  return (await promisify(execFile)(released, args, { env })).stdout
 }
 
 async function endLoad(): Promise<void> {
   isLoaded = false
-  await load
+  await Promise.all([load, database?.stopWriters()])
 }
 
 async function close(): Promise<void> {
@@ -97,6 +116,7 @@ async function changeTo(host: Host, program?: string): Promise<void> {
     )
   }
   await expectWritesToWork()
+  await database.untilWritten()
   await expectAllToWork()
 }
 
@@ -174,78 +194,99 @@ async function expectNewTasksToWork(): Promise<void> {
   )
 }
 
-describe('from 1e3fb36', () => {
-  beforeAll(() => openReleased('1e3fb36'))
+/** Returns what decides how the database's volume is stored and copied. */
+async function readVolume(): Promise<unknown> {
+  const status = await cluster.call(
+    cluster.host(1),
+    'GET',
+    `/tsswarm/v1/volumes/${database.volume}`,
+  )
+  const paths = [
+    'Home.Node',
+    'Settings.Size',
+    'Settings.Mirrors',
+    'HasSnapshots',
+    'Standbys.0.Node',
+  ]
+  return paths.map((path) => member(status, path))
+}
+
+async function readField(path: string, field: string): Promise<unknown> {
+  return member(await cluster.call(cluster.host(1), 'GET', path), field)
+}
+
+describe.each([false, true])('a swarm with production settings: %s', (isProduction) => {
+  let volume: unknown
+  beforeAll(async () => {
+    await openReleased(isProduction)
+    volume = await readVolume()
+  }, 600_000)
   afterAll(close)
 
-  test('the first host is upgraded and downgraded', async () => {
-    await changeTo(cluster.host(1))
-    await changeTo(cluster.host(1), released)
+  test('the first host is upgraded', () => changeTo(cluster.host(1)))
+
+  test('the second host is upgraded, and can go back', async () => {
+    await changeTo(cluster.host(2))
+    await changeTo(cluster.host(2), released)
   })
 
-  test('an upgraded host joins managers of the released version, which list no members', async () => {
-    const [first, asked] = [cluster.host(1), cluster.host(2)]
-    await changeTo(first)
-    const skipped = cluster.readLog(first).length
-    await mustTsswarm(asked, 'node', 'demote', first.name)
-    await cluster.untilLogged(first, 'this node is no longer a manager', skipped)
+  test('the swarm is migrated once the other hosts are upgraded', async () => {
+    await changeTo(cluster.host(2))
+    const before = await readField('/swarm', 'Version.Index')
 
-    await mustTsswarm(asked, 'node', 'promote', first.name)
+    await changeTo(cluster.host(3))
 
-    await cluster.untilLogged(first, 'became a manager', skipped)
-    await cluster.untilReady(first, 3)
+    await expect.poll(() => readField('/swarm', 'Version.Index'), LONG).not.toBe(before)
+  })
+
+  test('services and volumes keep what they had', async () => {
+    const isOpen = async () =>
+      (await database.tsswarm('service', 'inspect', 'web')).includes('swarm-ports')
+
+    await expect.poll(isOpen, LONG).toBe(!isProduction)
+    await expectNewTasksToWork()
+
+    expect(await readVolume()).toEqual(volume)
+    expect(await runReleased('service', 'ls')).toContain(database.service)
     await expectAllToWork()
   })
 
-  test('all hosts are upgraded in turn, with a downgrade before the last one', async () => {
-    await changeTo(cluster.host(2))
-    await changeTo(cluster.host(2), released)
-    for (const number of [2, 3]) await changeTo(cluster.host(number))
+  test('no request has failed, and no row is lost', async () => {
+    await database.untilWritten()
     await endLoad()
+
     expect(failures).toEqual([])
-    // Nodes of the released version answer the probes of upgraded nodes.
-    for (const host of cluster.hosts) expect(cluster.readLog(host)).not.toContain('skip nodes')
+    expect(await database.listLost()).toEqual([])
   })
 
-  test('new tasks work on the networks that the released version has created', expectNewTasksToWork)
-})
+  if (isProduction)
+    test('the mirror has the rows of both versions', async () => {
+      const mirror = await untilCopied(cluster, database.volume)
 
-describe('from 8ae8887', () => {
-  beforeAll(() => openReleased('8ae8887'))
-  afterAll(close)
+      await database.tsswarm('volume', 'move', database.volume, mirror)
 
-  test('all hosts are upgraded in turn', async () => {
-    for (const host of cluster.hosts) await changeTo(host)
-    await endLoad()
-    await expectNewTasksToWork()
-  })
-})
+      expect((await database.home()).name).toBe(mirror)
+      expect(await database.listLost()).toEqual([])
+    })
+  else
+    test('a node below the floor is told why it is refused, and keeps its containers', async () => {
+      const host = cluster.host(3)
+      const edit = { path: 'node/runtime.ts', from: 'readReportedVersion(),', to: '6,' }
+      const tooOld = makeNewerTree(join(cluster.state.place.folder, 'too-old'), [edit])
+      const containers = await cluster.listContainers(host)
+      await cluster.end(host, 'SIGTERM')
 
-describe(`from ${LAST_RELEASE}`, () => {
-  const run = (...args: readonly string[]): Promise<string> => mustTsswarm(cluster.host(1), ...args)
-  const inLedger = (script: string): Promise<string> =>
-    run('task', 'exec', 'ledger.1', 'sh', '-c', script)
-  beforeAll(() => openReleased(LAST_RELEASE))
-  afterAll(close)
+      await cluster.start(host, tooOld)
 
-  test('the released version gives a volume a mirror', async () => {
-    await run('volume', 'set', 'ledger', '--mirrors', '1', '--size', '256m')
-    const flags = ['--mount', 'source=ledger,target=/d', '--stop-grace-period', '0s']
-    await run('service', 'create', '--quiet', '--name', 'ledger', ...flags, IMAGE)
-    await untilCopied(cluster, 'ledger')
-    await inLedger('echo old >/d/a; sync')
-  })
-
-  test.each([1, 2, 3])('host %i is upgraded', (number) => changeTo(cluster.host(number)))
-
-  test('the mirror has the writes of both versions, and no request has failed', async () => {
-    await endLoad()
-    await inLedger('echo new >>/d/a; sync')
-
-    await run('volume', 'move', 'ledger', await untilCopied(cluster, 'ledger'))
-
-    await cluster.untilRunning(cluster.host(1), 'ledger', 1)
-    expect(await inLedger('cat /d/a')).toMatch(/^old\nnew$/m)
-    expect(failures).toEqual([])
-  })
+      await cluster.untilLogged(host, 'too old for this swarm')
+      await expect
+        .poll(() => readField(`/nodes/${host.name}`, 'Status'), LONG)
+        .toMatchObject({
+          State: 'down',
+          Message: expect.stringContaining('too old for this swarm'),
+        })
+      await cluster.untilRunning(cluster.host(1), 'talker', 3)
+      expect(containers.size).toBeGreaterThan(0)
+      expect(await cluster.listContainers(host)).toEqual(containers)
+    })
 })

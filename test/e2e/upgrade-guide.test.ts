@@ -19,7 +19,6 @@ import { buildOwnArchive } from './release-archive.ts'
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/upgrades.md'), 'utf8')
 const LOAD = join(import.meta.dirname, 'steady-load/main.ts')
 const NODES = ['a', 'b', 'c', 'd', 'e'] as const
-const OLD = '29.0.0+5f64694a'
 const BROKEN = '29.0.0+broken'
 const PORT = 8_087
 const SLOW_MS = 900_000
@@ -38,6 +37,7 @@ const hosts = new BareHosts({ prefix: 'upgrade', number: 252 }, NODES)
 const unread = GUIDE.split(/^## /m).filter((section) => section.includes('```sh'))
 const clients: ChildProcess[] = []
 const failures: string[] = []
+let old = ''
 let version = ''
 let containers = ''
 let token = ''
@@ -112,7 +112,7 @@ beforeAll(async () => {
     `tsswarm network create front; printf secret | tsswarm secret create token -
     tsswarm service create -q --name web --mode global --network front --secret token --publish ${PORT}:80 web:1
     tsswarm service create -d --name shop_idle --label com.docker.stack.namespace=shop --replicas 0 web:1
-    tsswarm volume set notes --standbys 1 --interval 20s --size 256m
+    tsswarm volume update notes --standbys 1 --interval 20s --size 256m
     tsswarm service create -q --name notes --mount source=notes,target=/notes --stop-signal KILL web:1 sleep 1d
     tsswarm task exec notes.1 sh -c 'echo old >/notes/a'
     tsswarm run --detach --name solo web:1`,
@@ -120,6 +120,7 @@ beforeAll(async () => {
   token = hosts.runOn('a', 'tsswarm token create ci --role deploy --stack shop 2>&-').trim()
   unlockKey = hosts.runOn('a', 'tsswarm swarm unlock-key -q').trim()
   containers = listContainers()
+  old = listVersions()[0] ?? ''
   expect(containers.match(/Running|NSpid/g)).toHaveLength(11)
   await Promise.all(
     NODES.map(async (name) => {
@@ -143,7 +144,8 @@ afterAll(() => {
 test('Save the machines', async ({ task }) => {
   await follow(task.name)
 
-  expect(listVersions()).toEqual([OLD, OLD, OLD, OLD, OLD])
+  expect(old).not.toBe(version)
+  expect(listVersions()).toEqual([old, old, old, old, old])
 })
 
 test('a login that reaches another node is refused before anything is uploaded', async () => {
@@ -161,9 +163,9 @@ test('a broken version stops at the first node and is taken back', async () => {
 
   expect(output.match(/^\w(?=: installing)/gm)).toEqual(['d'])
   expect(output).toMatch(/not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with /ms)
-  expect(output).toContain(`d is healthy with ${OLD} again`)
-  expect(listVersions()).toEqual([OLD, OLD, OLD, OLD, OLD])
-  expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${OLD}\n`)
+  expect(output).toContain(`d is healthy with ${old} again`)
+  expect(listVersions()).toEqual([old, old, old, old, old])
+  expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${old}\n`)
   for (const name of NODES) expect(hosts.runOn(name, 'ls -A /opt')).toBe('tsswarm\n')
 })
 
@@ -174,7 +176,7 @@ test(
 
     expect(output.match(/^\w(?=: runs )/gm)?.join('')).toMatch(/^de(?:bc|cb)$/)
     expect(output).not.toContain(unlockKey)
-    expect(listVersions()).toEqual([OLD, version, version, version, version])
+    expect(listVersions()).toEqual([old, version, version, version, version])
   },
   SLOW_MS,
 )
@@ -193,8 +195,8 @@ test('without the command, the last manager takes a crashed version back, and re
     until grep -q 'a: is healthy' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done
     kill -9 $!`)
   expect(listVersions()).toEqual([version, version, version, version, version])
-  const tooNew = 'tsswarm service update -d --host-add node:host-gateway shop_idle'
-  expect(hosts.runOn('b', `! ${tooNew} 2>&1`)).toContain('stays at version 5')
+  // The migration would write the reach of the service into its spec.
+  expect(hosts.runOn('b', 'tsswarm service inspect web')).not.toContain('swarm-ports')
   const snapshots = listSnapshots()
   await expect
     .poll(() => {
@@ -205,8 +207,8 @@ test('without the command, the last manager takes a crashed version back, and re
 
   hosts.runOn('a', 'systemctl kill --kill-who=main --signal=KILL tsswarm')
 
-  await expect.poll(listVersions, { timeout: 120_000 }).toContain(OLD)
-  expect(hosts.runOn('a', 'tsswarm --version')).toContain(` ${OLD}\n`)
+  await expect.poll(listVersions, { timeout: 120_000 }).toContain(old)
+  expect(hosts.runOn('a', 'tsswarm --version')).toContain(` ${old}\n`)
   expect(hosts.runOn('a', 'tsswarm secret ls')).toContain(' token ')
 })
 
