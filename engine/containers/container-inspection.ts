@@ -137,7 +137,7 @@ export class ContainerdInspection implements ContainerInspection {
   async readFiles(taskId: string, path: string, take: FileReceiver): Promise<void> {
     await this.#withFile(taskId, path, async (found, findMounted) => {
       await take.found(await newFileStat(found, path))
-      const packing = { ...found, ...chooseForm(path, take), findMounted }
+      const packing = { ...found, ...chooseForm(path), findMounted }
       for await (const data of pack(found.handle, packing)) await take.data(data)
     })
   }

@@ -604,8 +604,6 @@ export interface TaskPorts {
 export type FileWriting = Omit<WriteFiles, 'taskId'>
 
 export type FileReceiver = {
-  /** Whether the receiver can unpack hard links, and expects Docker's names for the entries. */
-  readonly isDockerForm?: boolean
   readonly found: (stat: FileStat) => Promise<void>
   readonly data: (data: Uint8Array) => Promise<void>
 }

@@ -145,8 +145,7 @@ export class ContainerStreams {
     if (wanted?.kind === 'forwardPort')
       return forwardPort(this.#options.runtime.ports, wanted.forwardPort, { stream, messages })
     if (wanted?.kind === 'followNodeUsage') {
-      const { wantsHealth } = wanted.followNodeUsage
-      await Promise.all([this.#reportUsage(stream), wantsHealth && this.#reportHealth(stream)])
+      await Promise.all([this.#reportUsage(stream), this.#reportHealth(stream)])
       return
     }
     if (wanted?.kind === 'followRouteUsage') return this.#reportRouteUsage(stream)
@@ -185,15 +184,11 @@ export class ContainerStreams {
         return stream.send(DONE)
       }
       case 'readFiles': {
-        const { taskId, path, onlyLook, dockerForm } = wanted.readFiles
+        const { taskId, path, onlyLook } = wanted.readFiles
         const found = (file: FileStat): Promise<void> =>
           stream.send({ body: { kind: 'file', file } })
         if (onlyLook) return found(await inspection.findFile(taskId, path))
-        await inspection.readFiles(taskId, path, {
-          found,
-          data: sendData,
-          isDockerForm: dockerForm,
-        })
+        await inspection.readFiles(taskId, path, { found, data: sendData })
         return stream.send(DONE)
       }
       case 'exportContainer': {

@@ -141,7 +141,7 @@ async function checkUser(api: Api, { id: taskId, nodeId }: Task, user: string): 
   try {
     await requestOnce(api, nodeId, { kind: 'checkUser', checkUser: { taskId, user } })
   } catch (error) {
-    // The node may be too old for this question, or out of reach. The start then reports the fault.
+    // The node may be out of reach. The start then reports the fault.
     if (!(error instanceof SwarmError) || isCode(error, 'invalid-argument')) throw error
   }
 }
