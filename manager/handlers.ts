@@ -95,7 +95,7 @@ import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'
 import { handleServiceFollow } from './tags/requests.ts'
 import { withTagFollowings } from './tags/user-changes.ts'
-import { handleRouteTroubles, withVerification } from './verification/requests.ts'
+import { handleRouteTroubles, withVerifications } from './verification/requests.ts'
 import { newVerificationReconciler } from './verification/verifier.ts'
 import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
@@ -116,7 +116,8 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)
-  const gated = withCheckpoints(view, request, recorded, authored)
+  const verified = withVerifications(view, request, { changes: recorded, reply }, authored)
+  const gated = withCheckpoints(view, request, verified, authored)
   const divisions = listDivisions(view, token ?? ADMIN, changes)
   const warnings = [...(reply.warnings ?? []), ...divisions]
   return { changes: fitSpecs(view, gated), reply: divisions[0] ? { ...reply, warnings } : reply }
@@ -194,12 +195,7 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'networkRotateKeys':
       return handleNetworkRotateKeys(view, body.networkRotateKeys, context)
     case 'stackDeploy':
-      return withVerification(
-        view,
-        body.stackDeploy,
-        context,
-        withMirrorPorts(view, deployStack(view, body.stackDeploy, context)),
-      )
+      return withMirrorPorts(view, deployStack(view, body.stackDeploy, context))
     case 'stackRollback':
       return checkRollback(view, body, rollBackStack(view, body.stackRollback, context), context)
     case 'stackRemove':
@@ -301,7 +297,7 @@ export function newLoops(): readonly Loop[] {
     {
       name: 'verification',
       reconcile: newVerificationReconciler(handleWrite),
-      tables: ['stacks', 'services', 'tasks', 'nodes'],
+      tables: ['stacks', 'services', 'tasks', 'nodes', 'volumes'],
     },
     { name: 'reaper', reconcile: newReaper() },
     { name: 'replaced', reconcile: newReplacedReconciler() },

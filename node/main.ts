@@ -199,8 +199,6 @@ async function main(config: Config, log: Log): Promise<void> {
         runDirectory: join(paths.runDirectory, 'git'),
         serveDelegated: api.serveDelegated,
       },
-      audit,
-      hostname: backend.local().hostname,
       log: log.child({ component: 'git' }),
     }),
   )

@@ -6,7 +6,7 @@ import {
   describeBranch,
   findActiveRun,
 } from '../../manager/model/following/branches.ts'
-import { judgeCommit } from '../../manager/model/following/commit-verdict.ts'
+import { listRevisions } from '../../manager/model/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { BranchSettings } from '../../proto/gen/branches.ts'
 import type { BranchJson, BranchSettingsJson } from '../../rules/api/following.ts'
@@ -22,6 +22,7 @@ import {
   type Shape,
   text,
 } from '../shape/shape.ts'
+import { findVerificationJson } from '../stacks/verification-json.ts'
 
 const of = fieldsOf<BranchSettings>()
 export const branchSettings: Shape<BranchSettings, BranchSettingsJson> = declared(
@@ -45,10 +46,10 @@ export function branchToJson(view: View, caller: ApiCaller, branch: Branch): Bra
   const { stack, settings, following, head, commits } = branch
   const { state, message } = describeBranch(branch)
   const run = findActiveRun(branch)
+  const [revision] = run?.state === 'deploying' ? listRevisions(view, stack) : []
   const verdict =
-    run?.state === 'deploying' ? judgeCommit({ view, now: view.timeMs }, stack, run) : undefined
-  const awaited =
-    state === 'deploying' && verdict !== undefined && 'reason' in verdict ? verdict.reason : ''
+    revision && findVerificationJson({ view, now: view.timeMs }, revision, revision.verification)
+  const awaited = (state === 'deploying' && verdict?.Reason) || ''
   return {
     Stack: stack,
     Settings: branchSettings.write(settings),
@@ -56,7 +57,7 @@ export function branchToJson(view: View, caller: ApiCaller, branch: Branch): Bra
     Message: awaited === '' ? message : `${message}: ${awaited}`,
     Owner: following.owner?.name ?? '',
     Checking: following.pause === 'none' && following.checksRequested > following.checksDone,
-    Held: verdict?.kind === 'held',
+    Held: verdict?.State === 'held',
     Head: head,
     Deployed: following.deployed,
     Failed: following.failed.map(({ version }) => version),

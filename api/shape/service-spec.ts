@@ -9,6 +9,7 @@ import { findBytes } from '../../lib/amount.ts'
 import { DEFAULT_MONITOR_MS, RESTART_DELAY_MS, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
 import { refusal } from '../../lib/errors.ts'
+import { isObject } from '../../lib/json/json.ts'
 import { PORT_PROTOCOLS } from '../../lib/port.ts'
 import {
   type Annotations,
@@ -82,6 +83,7 @@ import {
   type Field,
   type Fields,
   fieldsOf,
+  findMember,
   fixed,
   flag,
   group,
@@ -419,6 +421,19 @@ const update: Shape<UpdateConfig> = object(
   },
 )
 
+/** An omitted failure action stays omitted, because a stated `pause` keeps a failed update. */
+const updateWithAction: Shape<UpdateConfig> = {
+  ...update,
+  read: (json, ...rest) => ({
+    ...update.read(json, ...rest),
+    omitsAction: !findMember(json, 'FailureAction'),
+  }),
+  write: (value, ...rest) => {
+    const json = update.write(value, ...rest)
+    return value.omitsAction && isObject(json) ? { ...json, FailureAction: undefined } : json
+  },
+}
+
 const ofPort = fieldsOf<PortConfig>()
 export const portConfig: Shape<PortConfig> = object(emptyPortConfig, {
   Name: ofPort.some('name', text),
@@ -578,7 +593,7 @@ const inMilliseconds: Shape<ServiceSpec> = object<ServiceSpec>(
     ...annotationFields<ServiceSpec>(),
     TaskTemplate: taskTemplate,
     Mode: modeField,
-    UpdateConfig: ofService.some('update', maybe(update)),
+    UpdateConfig: ofService.some('update', maybe(updateWithAction)),
     RollbackConfig: ofService.some('rollback', maybe(update)),
     Networks: outerNetworks,
     EndpointSpec: ofService.some('endpoint', maybe(endpointSpec)),
@@ -630,7 +645,10 @@ export function writeWithDefaults(
       restart: { ...restartPolicy, delayMs: restartPolicy.delayMs ?? RESTART_DELAY_MS },
       placement: task.placement ?? emptyPlacement,
     },
-    update: fill(spec.update),
+    update:
+      (spec.update?.omitsAction ?? true)
+        ? { ...fill(spec.update), failureAction: 'rollback', omitsAction: false }
+        : fill(spec.update),
     rollback: fill(spec.rollback),
     endpoint: spec.endpoint ?? emptyEndpointSpec,
   }

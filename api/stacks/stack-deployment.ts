@@ -9,8 +9,10 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
 import { listDivisions } from '../../manager/model/claims/divisions.ts'
+import { isHeldBack } from '../../manager/model/cluster-version.ts'
 import { listReferences, listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
+import { keepsFailure } from '../../manager/model/update-status.ts'
 import { listSwaps, swapToJson } from '../../manager/model/volumes/swaps.ts'
 import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -18,7 +20,6 @@ import { emptyStackDeploy, type StackDeploy, type WriteReply } from '../../proto
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { StackRouteEdit } from '../../proto/gen/stack-settings.ts'
 import type { DeploymentBody, RouteEdit, StackChanges, StackJson } from '../../rules/api/stacks.ts'
-import { checkDrivers } from '../../rules/plugins/drivers.ts'
 import { listUploadWarnings } from '../../rules/plugins/rclone-options.ts'
 import { checkStackCounts } from '../../rules/stack/counts.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../rules/stack/original-files.ts'
@@ -47,7 +48,6 @@ import { dataToJson, foreseeData, readDataRequest } from './preview-data.ts'
 import { findPreviewJson } from './preview-notes.ts'
 import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
-import { statesNoRollback } from './stated-failure-action.ts'
 
 /** Returns a stack's objects in the format of a deploy request, without secret data. */
 export function describeStack(view: View, name: string): StackJson {
@@ -123,8 +123,13 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       ),
     ),
   }
-  // An older leader would store a network without its IPAM driver.
-  for (const spec of objects.networks) checkDrivers(spec)
+  if (body.Atomic && body.NoRollback) throw refusal('Atomic and NoRollback exclude each other')
+  if (body.TimeoutSeconds && !body.Atomic) throw refusal('TimeoutSeconds: it needs Atomic')
+  if (body.Atomic && isHeldBack(view, 'atomic'))
+    throw refusal(
+      'an atomic deployment needs all managers to be upgraded: finish "tsswarm upgrade", or deploy without --atomic',
+      'failed-precondition',
+    )
   if (!areStorable(Files)) throw refusal(`Files: the limit is ${ORIGINAL_LIMIT}: leave them out`)
   return {
     ...emptyStackDeploy,
@@ -142,8 +147,10 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
     })),
+    isAtomic: body.Atomic ?? false,
+    timeoutMs: Math.min(body.TimeoutSeconds ?? 0, 2 ** 32) * SECOND_MS,
     keepsFailed: objects.services
-      .filter((_, at) => body.NoRollback || statesNoRollback(Services[at]?.Spec))
+      .filter((spec) => body.NoRollback || keepsFailure(spec))
       .map(({ annotations }) => annotations?.name ?? ''),
     keepsScale: objects.services
       .filter((_, at) => omitsScale(Services[at]?.Spec))

@@ -1,23 +1,54 @@
-/** Describes the verification of a revision for the history of its stack. */
+/** Describes the verification of a change for the history of its stack or service. */
 import type { Moment } from '../../manager/model/history/result.ts'
-import { isRollbackDue, judgeVerification } from '../../manager/model/history/verification.ts'
-import type { Stack } from '../../proto/gen/objects.ts'
+import {
+  hasEnded,
+  isStack,
+  judgeVerification,
+  listOwnVerifications,
+  removesStack,
+  type Subject,
+} from '../../manager/model/history/verification.ts'
+import { listRevisions } from '../../manager/model/stacks.ts'
+import type { Verification } from '../../proto/gen/verification.ts'
 import type { VerificationJson } from '../../rules/api/verification.ts'
 
-export function findVerificationJson(at: Moment, stack: Stack): VerificationJson | undefined {
-  const { verification } = stack
+export function findVerificationJson(
+  at: Moment,
+  subject: Subject,
+  verification: Verification | undefined,
+): VerificationJson | undefined {
   if (verification === undefined) return undefined
-  const { state, reason, obstacle, tasks, notes, rollbackRevision, formerRevision } = verification
-  const shown = { Obstacle: obstacle, Tasks: [], Notes: notes }
-  if (isRollbackDue(verification)) return { ...shown, State: 'open', Reason: reason }
-  if (state === 'open') {
-    const judgement = judgeVerification(at, stack, verification)
-    const State = judgement.kind === 'held' ? 'held' : 'open'
-    const Reason = 'reason' in judgement ? judgement.reason : ''
-    const HasRouteErrors = verification.troubles.length > 0 || undefined
-    return { ...shown, State, Reason, HasRouteErrors }
+  const { state, change, obstacle, tasks, notes, rollbackRevision, formerRevision } = verification
+  const isUndone = rollbackRevision > 0
+  return {
+    ...describeState(at, subject, verification),
+    Obstacle: obstacle,
+    Tasks: [...tasks].map(([ID, Service]) => ({ ID, Service })),
+    Notes: notes,
+    Change: change === 'deployment' ? undefined : change,
+    CanGoBack: (state === 'failed' && !isUndone && formerRevision > 0) || undefined,
+    RestoredRevision: isUndone ? formerRevision : undefined,
+    Rollback: isUndone ? findRollback(at, subject, rollbackRevision) : undefined,
+    RemovesStack: (state === 'failed' && removesStack(verification)) || undefined,
+    HasRouteErrors: verification.troubles.length > 0 || undefined,
   }
-  const Tasks = [...tasks].map(([ID, Service]) => ({ ID, Service }))
-  const RestoredRevision = rollbackRevision > 0 ? formerRevision : undefined
-  return { ...shown, State: state, Reason: reason, Tasks, RestoredRevision }
+}
+
+type State = Pick<VerificationJson, 'State' | 'Reason'>
+
+function describeState(at: Moment, subject: Subject, verification: Verification): State {
+  const { state, reason } = verification
+  if (state !== 'open') return { State: hasEnded(verification) ? state : 'open', Reason: reason }
+  const judgement = judgeVerification(at, subject, verification)
+  const Reason = 'reason' in judgement ? judgement.reason : ''
+  return { State: judgement.kind === 'held' ? 'held' : 'open', Reason }
+}
+
+function findRollback(at: Moment, subject: Subject, number: number): State | undefined {
+  if (!isStack(subject)) {
+    const own = listOwnVerifications(subject).get(number)
+    return own && describeState(at, subject, own)
+  }
+  const stack = listRevisions(at.view, subject.name).find(({ revision }) => revision === number)
+  return stack?.verification && describeState(at, stack, stack.verification)
 }

@@ -94,7 +94,7 @@ const createCommand: CommandSpec = {
     printNotes(world, objectAt(reply), '')
     await finish(
       { flags, world, client },
-      { id, ref: id, output: reply, hasNewRoutes: flags.isGiven('route') },
+      { id, ref: id, output: reply, isNew: true, hasNewRoutes: flags.isGiven('route') },
     )
   },
 }
@@ -142,11 +142,12 @@ const updateCommand: CommandSpec = {
       const { spec } = await edit(at(service, 'Spec'))
       return planService({ flags, world, client }, { ID: textAt(service, 'ID'), Spec: spec }, query)
     }
+    const before = await findRevision({ flags, client }, ref)
     const { id, reply } = await updateService(client, ref, edit, query)
     printNotes(world, objectAt(reply), '')
     await finish(
       { flags, world, client },
-      { id, ref, output: { ID: id }, hasNewRoutes: flags.isGiven('route-add') },
+      { id, ref, before, output: { ID: id }, hasNewRoutes: flags.isGiven('route-add') },
     )
   },
 }
@@ -493,16 +494,32 @@ async function finish(
     readonly ref: string
     readonly output: Json
     readonly isRollback?: boolean
+    /** A new service replaces nothing, so the command does not wait for the end of its watch. */
+    readonly isNew?: boolean
+    readonly before?: number | undefined
     readonly hasNewRoutes?: boolean
   },
 ): Promise<void> {
   world.print(flags.has('json') ? JSON.stringify(done.output) : done.ref)
   if (flags.has('detach')) return
   const { waitForService } = await import('../service/wait.ts')
+  const { awaitServiceVerdict } = await import('../service/verdict.ts')
   const isQuiet = flags.has('quiet') || flags.has('json')
   const { id, ref, isRollback = false } = done
-  await waitForService(world, client, { id, ref, isQuiet, isRollback })
+  const wait = { id, ref, isQuiet, isRollback, before: done.before }
+  await (done.isNew
+    ? waitForService(world, client, wait)
+    : awaitServiceVerdict({ world, client }, wait))
   if (done.hasNewRoutes) await announceRoutes({ flags, world, client }, [id])
+}
+
+/** Returns the service's newest revision, by which the wait tells its own change from earlier ones. */
+async function findRevision(
+  { flags, client }: Pick<Invocation, 'flags' | 'client'>,
+  id: string,
+): Promise<number | undefined> {
+  if (flags.has('detach')) return undefined
+  return (await client.ask('GET /services/:id/history', { id }))[0]?.Revision
 }
 
 function getService(client: Client, ref: string): Promise<Json> {

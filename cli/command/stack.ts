@@ -115,7 +115,10 @@ const deployCommand: CommandSpec = {
       ...DEPLOY_FLAGS,
       { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
       { flags: '--no-store-files', help: 'Do not store the Compose files with the revision' },
-      { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
+      {
+        flags: '--atomic',
+        help: 'Undo the deployment after any failure, and remove a new stack that fails',
+      },
       { flags: '--no-rollback', help: 'Keep a failed deployment' },
       ...WAIT_FLAGS,
     ],

@@ -8,7 +8,7 @@ import { type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { extensionsOf, type FollowingJson } from '../../rules/docker/extensions.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
-import { waitForService } from '../service/wait.ts'
+import { awaitServiceVerdict } from '../service/verdict.ts'
 import { printListing, sortByName } from '../text/list.ts'
 import type { FollowAction } from './action-commands.ts'
 
@@ -47,7 +47,7 @@ async function awaitCheck(
   const isNew = Deployed !== (followingOf(before).Deployed ?? '')
   if (isNew || isRetried || state === 'deploying') {
     printResult(invocation, service, `${name}: deploying ${Deployed}`)
-    return waitForService(world, client, { id, ref: name, isQuiet })
+    return awaitServiceVerdict({ world, client }, { id, ref: name, isQuiet })
   }
   if (action === 'check' && followingOf(service).HeldBy === 'failure')
     throw refusal(`service ${name}: ${message}`, 'failed-precondition')

@@ -7,7 +7,6 @@
 
 import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
-import { hasReason, newError } from '../../rules/reasons/codes.ts'
 import type { PollResult } from './poll.ts'
 import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts'
 
@@ -173,11 +172,7 @@ function isStuck(task: Json): boolean {
 
 /** An operation on a volume ends by itself, and takes as long as its data needs. */
 function waitsForVolume(task: Json): boolean {
-  // A daemon of an earlier release sends only the error.
-  return (
-    extensionsOf<'task'>(task).Status?.WaitsForVolume ??
-    hasReason(newError(errorOf(task)), 'volume-at-work')
-  )
+  return extensionsOf<'task'>(task).Status?.WaitsForVolume === true
 }
 
 /** Whether the task has ended and will not be started again. */

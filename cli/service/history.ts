@@ -61,5 +61,7 @@ export function newHistoryCommand(kind: 'service' | 'stack', example: string): C
 }
 
 function describeFailure({ Verification }: RevisionJson): readonly string[] {
-  return Verification?.State === 'failed' ? [Verification.Reason, ...Verification.Notes] : []
+  if (Verification?.State !== 'failed') return []
+  const { Change, Reason, Notes } = Verification
+  return [Change ? `the ${Change} has failed: ${Reason}` : Reason, ...Notes]
 }

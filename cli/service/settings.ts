@@ -42,7 +42,6 @@ const ROLLBACK = ['RollbackConfig']
 const UPDATE_DEFAULTS: JsonObject = {
   Parallelism: 1,
   Delay: 0,
-  FailureAction: 'pause',
   Monitor: DEFAULT_MONITOR_MS * MILLISECOND_NS,
   MaxFailureRatio: 0,
 }
@@ -50,7 +49,7 @@ const UPDATE_DEFAULTS: JsonObject = {
 const GROUP_DEFAULTS: readonly (readonly [readonly string[], JsonObject])[] = [
   [RESTART, { Condition: 'any', Delay: RESTART_DELAY_MS * MILLISECOND_NS }],
   [UPDATE, UPDATE_DEFAULTS],
-  [ROLLBACK, UPDATE_DEFAULTS],
+  [ROLLBACK, { ...UPDATE_DEFAULTS, FailureAction: 'pause' }],
 ]
 
 function rolloutSettings(

@@ -16,7 +16,7 @@ import { findLastError } from './attempts.ts'
 import { formatNextSteps } from './canary-progress.ts'
 import { listClosedWarnings } from './closed-ports.ts'
 import type { PollResult } from './poll.ts'
-import { newWatch, progressOf } from './progress.ts'
+import { newWatch, progressOf, unchangedWatch } from './progress.ts'
 import { colourOfState } from './task-progress.ts'
 import type { WatchState } from './watch-state.ts'
 
@@ -38,6 +38,10 @@ export type WaitOptions = {
    * automatic one, which means that the update failed.
    */
   readonly isRollback?: boolean
+  /** Whether the request has changed nothing, so that the status is that of an earlier update. */
+  readonly isRepeated?: boolean
+  /** Ends the wait without a result. */
+  readonly signal?: AbortSignal
 }
 
 /**
@@ -48,20 +52,23 @@ export async function waitForService(
   world: World,
   client: Client,
   wait: WaitOptions,
-): Promise<void> {
+): Promise<{ readonly isInterrupted: boolean }> {
   const interrupted = new AbortController()
   const release = world.onInterrupt(() => interrupted.abort())
   const show = wait.isQuiet ? () => undefined : newDisplay(world)
-  const first = { ...newWatch, wantsRollback: wait.isRollback === true }
-  const { signal } = interrupted
+  const first = wait.isRepeated
+    ? unchangedWatch
+    : { ...newWatch, wantsRollback: wait.isRollback === true }
+  const signal = AbortSignal.any([interrupted.signal, wait.signal ?? interrupted.signal])
   try {
     const watched = { ...wait, first, show, signal }
     const { name, hasConverged, hasCanary } = await watchService(world, client, watched)
     if (hasCanary && !wait.isQuiet) world.print(formatNextSteps(name))
-    if (hasConverged) return
+    if (hasConverged || !interrupted.signal.aborted) return { isInterrupted: false }
     world.print(
       `Operation continuing in background.\nUse \`tsswarm service ps ${name}\` to check progress.`,
     )
+    return { isInterrupted: true }
   } finally {
     release()
   }

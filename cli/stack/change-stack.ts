@@ -1,19 +1,16 @@
 /**
- * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
+ * Sends a stack change to the daemon, prints the result, and waits for the managers' verdict.
  */
 
-import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
+import { awaitVerdict, type VerdictOptions } from '../service/verdict.ts'
 import { parseDuration } from '../text/units.ts'
 import { awaitProtection, warnOfMissedPoints } from './announce-protection.ts'
 import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
-import { RolledBackError, waitForDeployment } from './wait-for-deployment.ts'
 import { waitForStack } from './wait-for-stack.ts'
-
-type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
 
 /**
  * Sends the request that changes a stack, and prints the changes. Unless `--detach` was given, it
@@ -22,11 +19,9 @@ type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   send: () => Promise<StackChanges>,
-  { isRollback = false, isAtomic = false }: Kind = {},
+  { isRollback = false }: { readonly isRollback?: boolean } = {},
 ): Promise<void> {
-  const timeout = flags.text('timeout')
-  const timeoutMs =
-    timeout === undefined ? Number.POSITIVE_INFINITY : parseDuration(timeout, 'timeout') / 1e6
+  const timeoutMs = readTimeoutMs(flags)
   const reply = await send()
   if (!flags.has('json')) printChanges(reply, world.print)
   printNotes(world, reply)
@@ -34,9 +29,6 @@ export async function changeStack(
     world.warn(
       `note: that version runs already: to go further back, see 'tsswarm stack history ${reply.Name}', and add --revision`,
     )
-  const services = reply.Changes.filter(
-    (change) => change.Kind === 'service' && change.Action !== 'remove',
-  )
   const isQuiet = flags.has('json') || flags.has('quiet')
   let Protection: ProtectionJson | undefined
   try {
@@ -44,11 +36,11 @@ export async function changeStack(
     if (reply.Data !== undefined && reply.Data.State !== 'ready' && !flags.has('detach'))
       await waitForData({ world, client }, reply.Name, { isQuiet, timeoutMs })
     const rest = { isQuiet, timeoutMs: timeoutMs - (world.nowMs() - startMs) }
-    if (isRollback && !flags.has('detach'))
-      await waitForStack({ world, client }, services, { isQuiet, timeoutMs, isRollback })
-    else if (!flags.has('detach'))
-      await waitForDeployment({ world, client }, reply, { ...rest, isAtomic }).catch((error) => {
-        throw isAtomic ? error : withAdvice(error, reply)
+    if (!flags.has('detach'))
+      await waitForChange({ world, client }, reply, {
+        ...rest,
+        isRollback,
+        isAtomic: flags.has('atomic'),
       })
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)
@@ -64,14 +56,24 @@ export async function changeStack(
   }
 }
 
-function withAdvice(error: unknown, { Name, Revision, FormerRevision = 0 }: StackChanges): unknown {
-  const canGoBack = FormerRevision > 0 && Revision > 1 && !(error instanceof RolledBackError)
-  return canGoBack && isCode(error, 'failed-precondition')
-    ? refusal(
-        `${messageOf(error)}\nto go back, run: tsswarm stack rollback ${Name}`,
-        'failed-precondition',
-      )
-    : error
+export function readTimeoutMs(flags: Invocation['flags']): number {
+  const timeout = flags.text('timeout')
+  return timeout === undefined ? Number.POSITIVE_INFINITY : parseDuration(timeout, 'timeout') / 1e6
+}
+
+/** Shows the services' progress, and waits for the managers' verdict on the revision. */
+async function waitForChange(
+  context: Pick<Invocation, 'world' | 'client'>,
+  { Name: name, Revision, FormerRevision = 0, Changes }: StackChanges,
+  options: VerdictOptions & { readonly isRollback: boolean },
+): Promise<void> {
+  const services = Changes.filter((each) => each.Kind === 'service' && each.Action !== 'remove')
+  // The reply has the newest revision, which may be the rollback already.
+  const revision = FormerRevision === 0 ? Revision : Math.min(Revision, FormerRevision + 1)
+  const before = Changes.every(({ Action }) => Action === 'none') ? Revision : FormerRevision
+  await awaitVerdict(context, { kind: 'stack', name, revision, before }, options, (more) =>
+    waitForStack(context, services, { ...options, ...more }),
+  )
 }
 
 const VERBS: Readonly<Record<string, string>> = {

@@ -20,7 +20,7 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
-import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
+import type { DeploymentBody, StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { locateError } from '../../rules/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../rules/stack/map-build.ts'
@@ -46,7 +46,7 @@ import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { announceProtection } from './announce-protection.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
-import { changeStack } from './change-stack.ts'
+import { changeStack, readTimeoutMs } from './change-stack.ts'
 import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
@@ -125,10 +125,7 @@ export async function deployStack(
     const { printPlan } = await import('./print-plan.ts')
     return printPlan(given, withBuilds(await send(), built))
   }
-  if (flags.has('atomic')) {
-    const { deployAtomically } = await import('./deploy-atomically.ts')
-    await deployAtomically(given, { stack, send })
-  } else await changeStack(given, send)
+  await changeStack(given, send)
   await follow()
   const routed = objects.Services.filter((spec) => isRouted(labelsAt(spec, 'Labels')))
   const remembered = [...stored.Routes, ...(readRouteFlags(flags)?.Add ?? [])]
@@ -197,6 +194,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
       Services,
       Prune: flags.has('prune') || undefined,
       NoRollback: (!options.isPlan && flags.has('no-rollback')) || undefined,
+      ...(!options.isPlan && readAtomic(flags)),
       ExpectedRevision,
       RouteEdit,
       ...expiry,
@@ -330,4 +328,16 @@ async function listImages(client: Client): Promise<ReadonlyMap<string, string>> 
       textAt(service, 'Spec', 'Labels', STACK_IMAGE_LABEL),
     ]),
   )
+}
+
+/** Returns the policy that `--atomic` gives the managers. */
+function readAtomic(flags: Invocation['flags']): Pick<DeploymentBody, 'Atomic' | 'TimeoutSeconds'> {
+  if (!flags.has('atomic')) return {}
+  if (flags.has('no-rollback'))
+    throw usageError('--atomic and --no-rollback cannot be used together')
+  const timeoutMs = readTimeoutMs(flags)
+  return {
+    Atomic: true,
+    ...(timeoutMs < Infinity && { TimeoutSeconds: Math.max(1, Math.ceil(timeoutMs / 1_000)) }),
+  }
 }

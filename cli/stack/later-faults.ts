@@ -126,7 +126,7 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     Services: services.map((spec) => ({ Spec: objectAt(spec) })),
     Prune: flags.has('prune') || undefined,
     RouteEdit: routes?.edit && withoutLostRoutes(routes.edit, rest, stack),
-    ...readExpiry(flags, stored),
+    ...readExpiry(flags),
     EnvRevision: stored.envRevision,
   })
   const origin = { project, stack, services, isPlan, listsSwaps: true }

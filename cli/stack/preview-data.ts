@@ -9,7 +9,6 @@ import { escapeLine } from '../text/control-characters.ts'
 import { usageError } from '../usage-error.ts'
 import { parseMoment } from '../volume/moment.ts'
 import type { StoredSettings } from './stored-settings.ts'
-import { RolledBackError } from './wait-for-deployment.ts'
 
 const POLL_MS = 500
 
@@ -82,9 +81,8 @@ export async function waitForData(
   throw new SwarmError('cancelled', `preview ${name} has no data yet: the managers go on copying`)
 }
 
-/** The managers have removed the services already, so `--atomic` has nothing to undo. */
 function newFailure(name: string, reason: string): SwarmError {
-  return new RolledBackError(
+  return new SwarmError(
     'failed-precondition',
     `preview ${name} has got no data, because ${escapeLine(reason)}\nthe managers remove its services, and erase its copies`,
   )

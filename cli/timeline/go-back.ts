@@ -1,4 +1,5 @@
 /** Returns a stack or a volume to an earlier point. It says what will be lost, and asks first. */
+
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import { at, listAt, textAt } from '../../lib/json/json.ts'
@@ -6,6 +7,7 @@ import type { RewindOutcomeJson, RewindPlan } from '../../rules/api/timeline.ts'
 import { encodeFilters } from '../client.ts'
 import { type Invocation, readFlag } from '../command.ts'
 import { askToContinue } from '../confirm.ts'
+import { awaitRestoreVerdicts } from '../service/verdict.ts'
 import { waitForStack } from '../stack/wait-for-stack.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -86,7 +88,14 @@ export async function goBack(
     timeoutMs: endMs - world.nowMs(),
     isRollback: true,
   }
-  await waitForStack(given, await listServices(given, subject), options).catch((error: unknown) => {
+  const services = await listServices(given, subject)
+  const watched = services.map(({ Name }) => ({ kind: 'service', name: Name }) as const)
+  const wait = async (): Promise<void> => {
+    const { isInterrupted } = await waitForStack(given, services, options)
+    const subjects = kind === 'stack' ? [...watched, { kind, name }] : watched
+    if (!isInterrupted) await awaitRestoreVerdicts(given, subjects, options)
+  }
+  await wait().catch((error: unknown) => {
     throw refusal(
       `the data has gone back, but the services do not run: ${messageOf(error)}`,
       'failed-precondition',

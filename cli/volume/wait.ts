@@ -14,6 +14,7 @@ import { encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { newWatch } from '../service/progress.ts'
+import { awaitRestoreVerdicts } from '../service/verdict.ts'
 import { newDisplay, UNAVAILABLE_MAX_MS, watchService } from '../service/wait.ts'
 import { canRedraw } from '../text/colour.ts'
 import { sendChange } from './calls.ts'
@@ -106,6 +107,14 @@ async function follow(wait: Wait, name: string): Promise<string> {
         throw fail(`${summary}, but its tasks do not run: ${messageOf(cause)}`)
       })
     : undefined
+  const users = outcome.Kind === 'restore' ? volumes.flatMap((each) => each.Users) : []
+  const isQuiet = flags.has('json') || flags.has('quiet')
+  const watched = users.map(({ Service }) => ({ kind: 'service', name: Service }) as const)
+  await awaitRestoreVerdicts(wait, watched, { isQuiet, timeoutMs: Infinity }).catch(
+    (cause: unknown) => {
+      throw fail(`${summary}, but ${messageOf(cause)}`)
+    },
+  )
   const startMs = Math.max(0, (runningMs ?? 0) - (timeAt(outcome.EndedAt) ?? 0))
   const downtime = runningMs && outcome.StoppedFor + startMs * MILLISECOND_NS
   const names = volumes.map((each) => each.Name)

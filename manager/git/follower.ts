@@ -4,7 +4,6 @@
  * simply sent again. `reports.ts` and `stack-writes.ts` refuse the writes of an outdated view.
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
-import type { Code, SwarmError } from '../../lib/errors.ts'
 import type {
   BranchChecked,
   BranchReport,
@@ -12,7 +11,6 @@ import type {
   CommitRun,
 } from '../../proto/gen/branches.ts'
 import { emptyCommitBuilt } from '../../proto/gen/branches.ts'
-import { emptyStackRollback, type StackRollback } from '../../proto/gen/control.ts'
 import type { FollowTrouble } from '../../proto/gen/following.ts'
 import {
   type Branch,
@@ -21,18 +19,15 @@ import {
   isDue,
   toBranch,
 } from '../model/following/branches.ts'
-import { judgeCommit } from '../model/following/commit-verdict.ts'
 import { limitText } from '../model/following/state.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
-import { canRollBack } from './reports.ts'
+import { findResult } from './reports.ts'
 
 const JOBS_MAX = { check: 8, build: 2 } as const
 const RETRY = { firstMs: 5 * SECOND_MS, maxMs: 5 * MINUTE_MS } as const
 /** Requests that come faster than this share a check. */
 const PAUSE_MIN_MS = SECOND_MS
-/** After these errors, the same write may succeed. */
-const PASSING: readonly Code[] = ['aborted', 'unavailable', 'deadline-exceeded', 'cancelled']
 
 /**
  * The caller reports the end of a job to `checked` or `built`, and of a write to `written`. A branch
@@ -42,7 +37,6 @@ export type FollowerEffect = { readonly branch: Branch } & (
   | { readonly kind: 'check' | 'abort' }
   | { readonly kind: 'build'; readonly run: CommitRun }
   | { readonly kind: 'report'; readonly report: BranchReport }
-  | { readonly kind: 'roll back'; readonly request: StackRollback }
 )
 
 export type CheckResult = { readonly head: string } | { readonly error: string }
@@ -59,7 +53,6 @@ type Memory = {
   checkedMs: number
   /** The number of checks and builds in a row that have had trouble. */
   failures: number
-  rollbackRefusal: { readonly runId: string; readonly error: string } | undefined
 }
 
 type Round = FollowerTime & { readonly view: View }
@@ -67,17 +60,12 @@ type Round = FollowerTime & { readonly view: View }
 export class BranchFollower {
   readonly #runnerId: string
   readonly #memories = new Map<string, Memory>()
-  /** The cluster time stands still between two writes, so it is extended by the time since. */
-  #clock = { clusterMs: -1, seenMs: 0 }
 
   constructor(runnerId: string) {
     this.#runnerId = runnerId
   }
 
   tick(view: View, isLeading: boolean, time: FollowerTime): readonly FollowerEffect[] {
-    // A new leader's cluster time goes on from the last entry.
-    if (view.timeMs !== this.#clock.clusterMs || this.#memories.size === 0)
-      this.#clock = { clusterMs: view.timeMs, seenMs: time.monotonicMs }
     const effects: FollowerEffect[] = []
     for (const [id, { branch, job }] of this.#memories) {
       if (isLeading && view.branches.get(id) !== undefined) continue
@@ -96,7 +84,7 @@ export class BranchFollower {
       const effect = memory.isWriting
         ? undefined
         : isolate('branches', memory.branch.id, () => this.#step(memory, { ...time, view }))
-      if (effect?.kind === 'report' || effect?.kind === 'roll back') memory.isWriting = true
+      if (effect?.kind === 'report') memory.isWriting = true
       if (effect !== undefined) effects.push(effect)
     }
     return effects
@@ -117,14 +105,9 @@ export class BranchFollower {
     job.isOver = true
   }
 
-  /** `error` is the cause if a rollback has failed. */
-  written(id: string, error: SwarmError | undefined): void {
+  written(id: string): void {
     const memory = this.#memories.get(id)
-    if (memory === undefined) return
-    memory.isWriting = false
-    const run = findActiveRun(memory.branch)
-    if (error === undefined || error.retriable || PASSING.includes(error.code)) return
-    memory.rollbackRefusal = run && { runId: run.id, error: error.message }
+    if (memory !== undefined) memory.isWriting = false
   }
 
   #step(memory: Memory, round: Round): FollowerEffect | undefined {
@@ -132,7 +115,11 @@ export class BranchFollower {
     const run = findActiveRun(branch)
     if (job?.kind === 'check') return this.#endCheck(memory, job, round)
     if (job !== undefined) return this.#endBuild(memory, job, round)
-    if (run?.state === 'deploying') return this.#judge(memory, run, round)
+    if (run?.state === 'deploying')
+      return (
+        findResult(round.view, branch, run) &&
+        newReport(branch, { kind: 'judged', judged: { runId: run.id } })
+      )
     if (run === undefined) return this.#beginCheck(memory, round)
     const result = { ...emptyCommitBuilt, runId: run.id }
     if (run.runnerId !== this.#runnerId) return newReport(branch, { kind: 'built', built: result })
@@ -196,22 +183,6 @@ export class BranchFollower {
     return undefined
   }
 
-  #judge(
-    { branch, rollbackRefusal }: Memory,
-    run: CommitRun,
-    { view, monotonicMs }: Round,
-  ): FollowerEffect | undefined {
-    const now = this.#clock.clusterMs + monotonicMs - this.#clock.seenMs
-    const verdict = judgeCommit({ view, now }, branch.stack, run)
-    const { kind } = verdict
-    if (kind === 'open' || kind === 'held') return undefined
-    const rollbackError = rollbackRefusal?.runId === run.id ? rollbackRefusal.error : ''
-    if (kind !== 'failed' || !canRollBack(run, verdict) || rollbackError !== '')
-      return newReport(branch, { kind: 'judged', judged: { runId: run.id, rollbackError } })
-    const target = { name: branch.stack, revision: run.formerRevision, commitRunId: run.id }
-    return { kind: 'roll back', branch, request: { ...emptyStackRollback, ...target } }
-  }
-
   #hasRoom(kind: Job['kind']): boolean {
     const running = [...this.#memories.values()].filter(
       ({ job }) => job?.kind === kind && !job.isOver,
@@ -223,14 +194,7 @@ export class BranchFollower {
 /** A new leader checks at once, because a webhook may have come while there was none. */
 function newMemory(branch: Branch): Memory {
   const checkedMs = Number.NEGATIVE_INFINITY
-  return {
-    branch,
-    job: undefined,
-    isWriting: false,
-    checkedMs,
-    failures: 0,
-    rollbackRefusal: undefined,
-  }
+  return { branch, job: undefined, isWriting: false, checkedMs, failures: 0 }
 }
 
 function getPauseMs({ branch: { settings, following }, failures }: Memory): number {

@@ -23,8 +23,9 @@ import {
   withoutBuild,
   withRun,
 } from '../model/following/branches.ts'
-import { judgeCommit, type Verdict } from '../model/following/commit-verdict.ts'
 import { limitText, withCheckRequest, withFailed, withTrouble } from '../model/following/state.ts'
+import { hasEnded } from '../model/history/verification.ts'
+import { listRevisions } from '../model/stacks.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 
@@ -132,24 +133,35 @@ function noteBuild(
 function noteVerdict(
   view: View,
   branch: Branch,
-  { runId, rollbackError }: CommitJudged,
-  { now, wallMs }: HandlerContext,
+  { runId }: CommitJudged,
+  { wallMs }: HandlerContext,
 ): Branch {
   const [run] = branch.commits
-  if (run?.id !== runId || run.state !== 'deploying') throw newOutdated()
-  const verdict = judgeCommit({ view, now }, branch.stack, run)
-  if (verdict.kind === 'deployed' || verdict.kind === 'replaced')
-    return withRun(branch, { state: verdict.kind, specVersions: new Map() })
-  if (verdict.kind !== 'failed' || (rollbackError === '' && canRollBack(run, verdict)))
-    throw newOutdated()
-  const reason = rollbackError
-    ? `the rollback was refused (${rollbackError}) after ${verdict.reason}`
-    : verdict.reason
-  return withFailure(branch, 'failed', { reason, wallMs })
+  const result = run?.id === runId && run.state === 'deploying' && findResult(view, branch, run)
+  if (!result) throw newOutdated()
+  const { state, reason } = result
+  if (reason === undefined) return withRun(branch, { state, specVersions: new Map() })
+  const deployed = state === 'rolled-back' ? run.formerCommit : branch.following.deployed
+  const following = { ...branch.following, deployed }
+  return withFailure({ ...branch, following }, state, { reason, wallMs })
 }
 
-/** A new stack has nothing to go back to. It stays, so that its logs can be read. */
-export function canRollBack({ formerRevision, revision }: CommitRun, verdict: Verdict): boolean {
-  const isKept = verdict.kind === 'failed' && verdict.isKept === true
-  return formerRevision !== 0 && formerRevision !== revision && !isKept
+/** Reads the managers' verdict on a deployed commit. Returns undefined until there is one. */
+export function findResult(
+  view: View,
+  { stack }: Branch,
+  run: CommitRun,
+): { readonly state: CommitState; readonly reason?: string } | undefined {
+  const revision = listRevisions(view, stack).find((each) => each.revision === run.revision)
+  if (revision === undefined) return { state: 'replaced' }
+  const { verification } = revision
+  // The commit has changed nothing that the managers watch.
+  if (verification === undefined) return { state: 'deployed' }
+  if (!hasEnded(verification)) return undefined
+  const { state, reason, notes, obstacle, rollbackRevision, endedClusterMs } = verification
+  if (state === 'passed' || endedClusterMs < run.deployedClusterMs) return { state: 'deployed' }
+  if (state !== 'failed') return { state: 'replaced' }
+  return rollbackRevision > 0
+    ? { state: 'rolled-back', reason: [reason, ...notes].join('; ') }
+    : { state: 'failed', reason: `${reason}; it was not rolled back, because ${obstacle}` }
 }

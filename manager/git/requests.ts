@@ -126,7 +126,7 @@ function requestCheck(branch: Branch): Change | undefined {
 function resume(view: View, branch: Branch, context: HandlerContext): Branch {
   const owner = newOwner(view, context.identity)
   checkFollower(view, getOwnerRights(view, owner, context.wallMs), branch)
-  const settingsAuthor = findSettingsAuthor(view, branch)
+  const settingsAuthor = findSettingsAuthor(branch)
   for (const claim of toClaims('branch', settingsAuthor))
     checkAs(view, claim, labelsOfStack(branch.stack), context, (caller, isGone) =>
       // Otherwise nobody could resume a following after its token has expired.

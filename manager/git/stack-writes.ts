@@ -27,7 +27,6 @@ import {
   withoutBuild,
   withRun,
 } from '../model/following/branches.ts'
-import { judgeCommit } from '../model/following/commit-verdict.ts'
 import { newOwner } from '../model/following/owner.ts'
 import { limitText, withCheckRequest } from '../model/following/state.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
@@ -96,32 +95,17 @@ const deployWithinLimits: Handle<StackDeploy> = (view, request, context) => {
 }
 
 export const rollBackStack: Handle<StackRollback> = (view, request, context) => {
-  const { name, commitRunId } = request
+  if (context.author === MANAGERS) return handleStackRollback(view, request, context)
+  const { name } = request
   const { now, wallMs } = context
   const branch = findBranch(view, name)
-  if (commitRunId === '') {
-    if (context.author === MANAGERS) return handleStackRollback(view, request, context)
-    const target = request.revision || findRollbackTarget({ view, now }, name) || 0
-    const culpritId = listRevisions(view, name)[0]?.verification?.culpritId ?? ''
-    const kept = request.isAutomatic ? planUndo(view, name, target, culpritId) : { view, notes: [] }
-    const { changes, reply } = handleStackRollback(kept.view, request, context)
-    const warnings = [...(reply.warnings ?? []), ...kept.notes]
-    const handled = { changes, reply: { ...reply, warnings } }
-    return branch ? withBranch(handled, afterUserRollback(branch, target, wallMs)) : handled
-  }
-  const run = branch?.commits[0]
-  if (branch === undefined || run?.id !== commitRunId || run.state !== 'deploying')
-    throw newOutdated()
-  const verdict = judgeCommit({ view, now }, name, run)
-  if (verdict.kind !== 'failed') throw newOutdated()
-  const reason = `commit ${shortCommit(run.commit)} failed`
-  const following = { ...branch.following, deployed: run.formerCommit }
-  const undo = planUndo(view, name, request.revision, verdict.culpritId ?? '')
-  const explained = [verdict.reason, ...undo.notes].join('; ')
-  return withBranch(
-    handleStackRollback(undo.view, request, { ...context, reason }),
-    withFailure({ ...branch, following }, 'rolled-back', { reason: explained, wallMs }),
-  )
+  const target = request.revision || findRollbackTarget({ view, now }, name) || 0
+  const culpritId = listRevisions(view, name)[0]?.verification?.culpritId ?? ''
+  const kept = request.isAutomatic ? planUndo(view, name, target, culpritId) : { view, notes: [] }
+  const { changes, reply } = handleStackRollback(kept.view, request, context)
+  const warnings = [...(reply.warnings ?? []), ...kept.notes]
+  const handled = { changes, reply: { ...reply, warnings } }
+  return branch ? withBranch(handled, afterUserRollback(branch, target, wallMs)) : handled
 }
 
 function afterUserRollback(before: Branch, target: number, wallMs: number): Branch {
@@ -189,7 +173,7 @@ export const changeStackSettings: Handle<StackSettingsChange> = (view, request, 
   const takesOver = !caller.isAdmin && !isEqual(sender, branch.following.owner)
   if (takesOver) checkFollower(view, caller, branch)
   const owner = takesOver ? sender : branch.following.owner
-  const settingsAuthor = findSettingsAuthor(view, branch)
+  const settingsAuthor = findSettingsAuthor(branch)
   const owned = { ...branch, settingsAuthor, following: { ...branch.following, owner } }
   const warnings = takesOver
     ? [`stack ${request.stack} now follows its branch with the rights of ${sender.name}`]

@@ -122,6 +122,7 @@ function measureService(service: Service): number {
     ports: [],
     updateStatus: undefined,
     trial: undefined,
+    verification: undefined,
     autoscaling: undefined,
     // A job has no update status, so its runs take that room.
     scheduleStatus: undefined,

@@ -51,6 +51,12 @@ export function isRollback(status: UpdateStatus | undefined): boolean {
   }
 }
 
+/** Returns whether the spec names a failure action that keeps a failed update. */
+export function keepsFailure(spec: ServiceSpec | undefined): boolean {
+  const config = spec?.update
+  return config !== undefined && !config.omitsAction && config.failureAction !== 'rollback'
+}
+
 /**
  * Returns the settings for replacing the service's tasks. These are the spec's rollback settings
  * during or after a rollback, and its update settings otherwise. Returns undefined if the spec has

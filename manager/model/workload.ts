@@ -8,7 +8,6 @@ import { isEqual } from '../../lib/equal.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { View } from '../store/view.ts'
-import { rollsBackOnFailure } from './following/tag-failures.ts'
 import { isJob } from './mode.ts'
 import { listReferences, REFERENCE_TABLES } from './references.ts'
 import { withoutCredentials } from './stacks.ts'
@@ -51,11 +50,13 @@ function mayReadLabels(view: View, spec: ServiceSpec): boolean {
  * Returns undefined if no automatic rollback can happen.
  */
 export function findFallback(service: Service): ServiceSpec | undefined {
-  const { spec, previousSpec } = service
+  const { spec, previousSpec, verification } = service
   if (service.canary !== undefined) return previousSpec
-  if (spec === undefined || !rollsBackOnFailure(service) || isJob(service)) return undefined
   const status = findCurrentStatus(service)
-  if (status?.state === 'completed' || isRollback(status)) return undefined
+  const isWatched = verification?.state === 'open' && verification.obstacle === ''
+  const isAsked = spec?.update?.failureAction === 'rollback' && status?.state !== 'completed'
+  if (spec === undefined || !(isWatched || isAsked) || isJob(service) || isRollback(status))
+    return undefined
   const isSame =
     isEqual(spec.task, previousSpec?.task) && isEqual(spec.endpoint, previousSpec?.endpoint)
   return isSame ? undefined : previousSpec

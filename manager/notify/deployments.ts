@@ -1,12 +1,13 @@
 /**
- * Reports the results of deployments, and of jobs that have no schedule. A deployment is a change
+ * Reports the managers' verdicts on deployments, and on jobs that have no schedule. A deployment is a change
  * that replaces tasks. The services of a stack share one report, so they give one message, even if
  * a Docker client changes them one by one.
  *
  * A failure is reported at once, for all services that have changed. The rollback that follows adds
  * no message unless it fails too.
  */
-import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+
+import { MINUTE_MS } from '../../lib/clock.ts'
 import {
   type Destination,
   emptyReport,
@@ -15,12 +16,19 @@ import {
   type ReportUpdate,
 } from '../../proto/gen/notify.ts'
 import type { Service } from '../../proto/gen/objects.ts'
+import type { Verification } from '../../proto/gen/verification.ts'
+import { isDeployed } from '../model/history/changes.ts'
 import { judgeService } from '../model/history/result.ts'
-import { isJob, isScheduled } from '../model/mode.ts'
+import { findLastVerification, hasEnded } from '../model/history/verification.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import { isolate } from '../store/runner.ts'
-import { describeFailedCommit, findLastCommit, isCoveredByCommit } from './commits.ts'
-import { judgeRollout, type Rollout } from './rollout.ts'
+import {
+  describeFailures,
+  describeSubject,
+  type Failure,
+  listFailures,
+  nameOf,
+} from './failed-changes.ts'
 import {
   abridge,
   type Findings,
@@ -35,14 +43,9 @@ import {
   wantsSuccess,
   wasTold,
 } from './survey.ts'
-import { describeFailedVerification, isUnverified } from './verifications.ts'
 
 /** Changes that are further apart do not wait for each other, so a canary holds up nothing else. */
 const GAP_MS = MINUTE_MS
-/** The control loops need a moment to replace a task that has ended. */
-const SETTLE_MS = SECOND_MS
-/** New tasks often fail until another service is up. */
-const FAILING_MS = MINUTE_MS
 /** For this long, a failed deployment explains all problems of its services. */
 const AFTERMATH_MS = MINUTE_MS
 
@@ -53,6 +56,9 @@ type Unit = {
   /** The stored versions, by the service's ID. */
   readonly reported: ReadonlyMap<string, ReportedVersion>
 }
+
+/** A service whose tasks were replaced since the last message, with the verdict on that change. */
+type Rollout = { readonly service: Service; readonly verification: Verification }
 
 export function surveyDeployments(survey: Survey): Findings {
   const { view, destinations } = survey
@@ -65,12 +71,10 @@ export function surveyDeployments(survey: Survey): Findings {
     const rollouts = services
       .filter((each) => trialMsOf(each) > Math.max(sinceMs, reported.get(each.id)?.trialMs ?? 0))
       .sort((left, right) => trialMsOf(left) - trialMsOf(right))
-      .flatMap(
-        (each) =>
-          isolate('services', each.id, () =>
-            judgeRollout(survey, each, reported.get(each.id)?.specVersion ?? 0),
-          ) ?? [],
-      )
+      .flatMap((service) => {
+        const verification = findLastVerification(view, service)
+        return verification ? [{ service, verification }] : []
+      })
     return (
       isolate('services', services[0]?.id ?? id, () =>
         findResult(survey, { id, services, stored, reported }, rollouts, sinceMs),
@@ -111,70 +115,51 @@ function findResult(
   rollouts: readonly Rollout[],
   sinceMs: number,
 ): ReportUpdate | undefined {
-  const { view, now, destinations } = survey
-  const stack = getStack(unit.services[0]?.spec?.annotations?.labels)
-  const commit = findLastCommit(view, stack)
   const toldMs = Math.max(sinceMs, unit.stored?.changedMs ?? 0)
-  const unverified = describeFailedVerification(view, stack, toldMs)
-  // The managers judge the whole deployment. Only tasks that keep failing may be listed before that.
-  if (unverified === undefined && (commit?.state === 'deploying' || isUnverified(view, stack))) {
-    const failing = rollouts.filter(({ state }) => state === 'failing')
-    return findFailure(survey, unit, failing)
-  }
-  const failure = unverified ?? describeFailedCommit(stack, commit, toldMs)
-  if (failure === undefined)
-    return findFailure(survey, unit, rollouts) ?? findSuccess(survey, unit, rollouts)
-  const ids = listIds(destinations.filter((each) => wants(each, failure)))
-  // A deployment that has begun since gets a message of its own.
-  const covered = isUnverified(view, stack) ? [] : rollouts
-  const report = { ...withVersions(unit, covered, true), destinationIds: ids }
-  return newUpdate(view, { ...report, isFailed: true, changedMs: now }, failure, ids)
+  const failures = listFailures(survey.view, unit.services, toldMs)
+  if (failures.length === 0) return findSuccess(survey, unit, rollouts)
+  if (!failures.every(({ verification }) => hasEnded(verification))) return undefined
+  return reportFailures(survey, unit, failures, rollouts)
 }
 
-function findFailure(
+function reportFailures(
   survey: Survey,
   unit: Unit,
+  failures: readonly Failure[],
   rollouts: readonly Rollout[],
-): ReportUpdate | undefined {
-  const failed = rollouts.filter((rollout) => hasFailed(survey, rollout))
-  if (failed.length === 0) return undefined
+): ReportUpdate {
+  const { view, now, destinations } = survey
+  const { stored } = unit
+  const lastMs = Math.max(...failures.map(({ verification }) => verification.endedClusterMs))
+  // A deployment that has begun since gets a message of its own.
+  const covered = rollouts.filter(
+    ({ verification }) =>
+      verification.change !== 'deployment' || verification.startedClusterMs < lastMs,
+  )
+  const report = {
+    ...withVersions(unit, covered, true),
+    isFailed: true,
+    changedMs: Math.max(now, lastMs),
+  }
   // Another service of a deployment that was reported as failed adds nothing when it is undone.
-  if (failed.every((each) => each.state === 'undone' && followsFailure(unit, each)))
-    return newUpdate(survey.view, withVersions(unit, failed, true))
-  const message = describeFailure(failed, rollouts)
-  // Tasks that keep failing are a problem with a fix and an end. That is the better message.
-  const isListed = failed.every(
-    (each) =>
-      each.state === 'failing' &&
-      hasProblem(survey, each) &&
-      !isCoveredByCommit(survey, message.stack, each.service.id),
+  const isKnown = failures.every(
+    ({ verification: { rollbackRevision, startedClusterMs } }) =>
+      rollbackRevision > 0 && stored?.isFailed && startedClusterMs < stored.changedMs,
+  )
+  if (isKnown) return newUpdate(view, report)
+  const message = describeFailures(view, failures)
+  // A new service that keeps failing is a problem with a fix and an end. That is the better message.
+  const isListed = failures.every(
+    ({ subject, verification }) =>
+      verification.formerRevision === 0 &&
+      verification.change === 'deployment' &&
+      survey.troubledIds.has(subject.id),
   )
   const asProblem = { kind: 'problem', stack: message.stack } as const
   const ids = listIds(
-    listRecipients(survey, message, rollouts).filter(
-      (each) => !(isListed && wants(each, asProblem)),
-    ),
+    destinations.filter((each) => wants(each, message) && !(isListed && wants(each, asProblem))),
   )
-  const report = withVersions(unit, rollouts, true)
-  const told = { ...report, isFailed: true, destinationIds: ids, changedMs: survey.now }
-  return newUpdate(survey.view, told, message, ids)
-}
-
-function hasFailed(survey: Survey, rollout: Rollout): boolean {
-  const { state, service } = rollout
-  const key = `${state} ${service.id} ${trialMsOf(service)}`
-  if (state === 'failing') return survey.hasLasted(key, FAILING_MS) || hasProblem(survey, rollout)
-  if (state === 'failed') return !isJob(service) || survey.hasLasted(key, SETTLE_MS)
-  return state === 'undone'
-}
-
-function hasProblem({ troubledIds }: Survey, { service }: Rollout): boolean {
-  return troubledIds.has(service.id)
-}
-
-function followsFailure({ reported }: Unit, { service, revision }: Rollout): boolean {
-  const version = reported.get(service.id)
-  return version?.isFailed === true && (revision?.number ?? 0) <= version.specVersion
+  return newUpdate(view, { ...report, destinationIds: ids }, message, ids)
 }
 
 function findSuccess(
@@ -182,22 +167,28 @@ function findSuccess(
   unit: Unit,
   rollouts: readonly Rollout[],
 ): ReportUpdate | undefined {
-  const done = splitAtGaps(rollouts).find((batch) => {
-    const key = batch.map(({ service }) => `${service.id} ${trialMsOf(service)}`).join()
-    const isDone = batch.every(({ state }) => state === 'succeeded')
-    // Asking about a busy batch keeps the surveys going, because time alone can end it.
-    return survey.hasLasted(`${isDone} ${key}`, SETTLE_MS) && isDone
-  })
-  if (done === undefined) return undefined
-  if (done.every((each) => each.isRollback && unit.reported.get(each.service.id)?.isFailed))
-    return newUpdate(survey.view, withVersions(unit, done, false))
+  const ended = splitAtGaps(rollouts).find((batch) =>
+    batch.every(({ verification }) => hasEnded(verification)),
+  )
+  if (ended === undefined) return undefined
+  const done = ended.filter(({ verification }) => verification.state === 'passed')
+  const versions = withVersions(unit, ended, false)
+  if (done.every((each) => isRollback(each) && unit.reported.get(each.service.id)?.isFailed))
+    return newUpdate(survey.view, versions)
   const message = describeSuccess(done)
   const isQuiet = done.every(({ service }) => hasQuietLabel(service.spec?.annotations?.labels))
-  const recipients = listRecipients(survey, message, done).filter((each) =>
-    wantsSuccess(each, unit.stored, isQuiet),
+  const recipients = survey.destinations.filter(
+    (each) =>
+      wants(each, message) &&
+      done.some(({ service }) => trialMsOf(service) > each.sinceMs) &&
+      wantsSuccess(each, unit.stored, isQuiet),
   )
-  const report = { ...withVersions(unit, done, false), isFailed: false, destinationIds: [] }
+  const report = { ...versions, isFailed: false, destinationIds: [] }
   return newUpdate(survey.view, report, message, listIds(recipients))
+}
+
+function isRollback({ verification }: Rollout): boolean {
+  return verification.change === 'rollback'
 }
 
 function splitAtGaps(rollouts: readonly Rollout[]): readonly (readonly Rollout[])[] {
@@ -211,17 +202,6 @@ function splitAtGaps(rollouts: readonly Rollout[]): readonly (readonly Rollout[]
   return batches
 }
 
-function listRecipients(
-  { destinations }: Survey,
-  message: Message,
-  rollouts: readonly Rollout[],
-): readonly Destination[] {
-  return destinations.filter(
-    (each) =>
-      wants(each, message) && rollouts.some(({ service }) => trialMsOf(service) > each.sinceMs),
-  )
-}
-
 function withVersions(unit: Unit, rollouts: readonly Rollout[], isFailed: boolean): Report {
   const covered = new Set(rollouts.map(({ service }) => service))
   const versions = unit.services.flatMap((service) => {
@@ -233,42 +213,22 @@ function withVersions(unit: Unit, rollouts: readonly Rollout[], isFailed: boolea
   return { ...(unit.stored ?? emptyReport), id: unit.id, versions }
 }
 
-function describeFailure(failed: readonly Rollout[], rollouts: readonly Rollout[]): Message {
-  const { kind, stack, subject } = describeSubject(rollouts)
-  const isUndone = failed.some(({ state }) => state === 'undone')
-  const noun = !isUndone && failed.every(({ isRollback }) => isRollback) ? 'rollback' : 'deployment'
-  const what = kind === 'job' ? subject : `the ${noun} of ${subject}`
-  const text = joinLines([
-    ...abridge(failed.map(({ service, reason }) => `${nameOf(service)}: ${reason}`)),
-    ...describeChanges(rollouts),
-    failed[0] && `Details: tsswarm service ps --no-trunc ${nameOf(failed[0].service)}`,
-  ])
-  const title = `${what} has failed${isUndone ? ', and is rolled back' : ''}`
-  return { kind, status: 'failed', stack, title, text }
-}
-
 function describeSuccess(rollouts: readonly Rollout[]): Message {
-  const { kind, stack, subject } = describeSubject(rollouts)
-  const verb = rollouts.every(({ isRollback }) => isRollback) ? 'was rolled back' : 'was deployed'
+  const { kind, stack, subject } = describeSubject(rollouts.map(({ service }) => service))
+  const verb = rollouts.every(isRollback) ? 'was rolled back' : 'was deployed'
   const title = `${subject} ${kind === 'job' ? 'has succeeded' : verb}`
   return { kind, status: 'succeeded', stack, title, text: joinLines(describeChanges(rollouts)) }
 }
 
-function describeSubject(rollouts: readonly Rollout[]) {
-  const [first, ...others] = rollouts.map(({ service }) => service)
-  const stack = getStack(first?.spec?.annotations?.labels)
-  const name = first ? nameOf(first) : ''
-  if (first && isJob(first) && !isScheduled(first) && others.length === 0)
-    return { kind: 'job', stack, subject: `job ${name}` } as const
-  const subject = stack === '' ? `service ${name}` : `stack ${stack}`
-  return { kind: 'deployment', stack, subject } as const
-}
-
 function describeChanges(rollouts: readonly Rollout[]): readonly string[] {
-  const changes = rollouts.flatMap(({ service, revision }) =>
-    revision?.changes[0] ? `Change of ${nameOf(service)}: ${revision.changes.join(', ')}` : [],
+  const revisions = rollouts.map(({ service }) => ({
+    name: nameOf(service),
+    ...service.history.find(isDeployed),
+  }))
+  const changes = revisions.flatMap(({ name, changes }) =>
+    changes?.[0] ? `Change of ${name}: ${changes.join(', ')}` : [],
   )
-  const authors = new Set(rollouts.flatMap(({ revision }) => revision?.author || []))
+  const authors = new Set(revisions.flatMap(({ author }) => author || []))
   return [...abridge(changes), ...(authors.size > 0 ? [`By: ${[...authors].join(', ')}`] : [])]
 }
 
@@ -279,8 +239,4 @@ function getReportId({ id, spec }: Service): string {
 
 function trialMsOf({ trial }: Service): number {
   return trial?.startedClusterMs ?? 0
-}
-
-function nameOf({ id, spec }: Service): string {
-  return spec?.annotations?.name ?? id
 }

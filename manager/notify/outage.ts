@@ -3,7 +3,6 @@ import { formatMilliseconds } from '../../lib/amount.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Revision, Service } from '../../proto/gen/objects.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
-import { FAILING_ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isDeployed } from '../model/history/changes.ts'
 import { formatNames } from '../model/routes/status.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
@@ -21,11 +20,10 @@ export function withOutage(view: View, problem: ListedProblem, message: Message)
   const line =
     revision &&
     `Last deployment: ${formatLead(problem.sinceMs - revision.createdMs)}${by}${changes}`
-  const logServiceId = supportsVersion(view, FAILING_ROUTES_SINCE) ? service.id : ''
   return {
     ...message,
     text: joinLines([message.text, describeStopped(view, service), line]),
-    logServiceId,
+    logServiceId: service.id,
   }
 }
 

@@ -22,8 +22,8 @@ import {
   QUORUM_KEY,
 } from '../problems/problem.ts'
 import type { View } from '../store/view.ts'
-import { isCoveredByCommit } from './commits.ts'
 import { isExplained } from './deployments.ts'
+import { isCoveredByCommit } from './failed-changes.ts'
 import { withOutage } from './outage.ts'
 import { isExpected } from './reboots.ts'
 import {

@@ -52,7 +52,6 @@ import {
   type Slot,
   updateTask,
 } from './slots.ts'
-import { findRetryEndMs } from './update-stall.ts'
 
 export type SlotContext = {
   readonly round: Round
@@ -85,7 +84,7 @@ export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const left = { ...tasks, old }
   if (keep === undefined) return { ...work, kind: kindWithoutNext(left, context), surplus, old }
   const kind = kindWithNext(left, keep, view)
-  const hopelessMs = isUnplaced(keep) ? getPlaceDeadlineMs(keep) : findRetryEndMs(view, keep)
+  const hopelessMs = isUnplaced(keep) ? getPlaceDeadlineMs(keep) : undefined
   const isLate = kind === 'waiting' && tasks.isOldUp && now >= (hopelessMs ?? Infinity)
   const isHopeless = isLate && !waitsForOperation(view, keep)
   return { ...work, kind, surplus, old, hopeless: isHopeless ? keep : undefined }
@@ -229,9 +228,7 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
     const upMs = task.runningClusterMs || (isUnlucky ? 0 : task.endedClusterMs)
     if (upMs > 0) return Math.max(busyMs, upMs + config.delayMs)
     if (isUnplaced(task)) return Math.max(busyMs, getUnplacedMs(tasks, task, round.view))
-    if (!isWanted(task.desiredState)) return busyMs
-    const retryEndMs = tasks.isOldUp ? findRetryEndMs(round.view, task) : undefined
-    return Math.max(busyMs, retryEndMs ?? Number.POSITIVE_INFINITY)
+    return isWanted(task.desiredState) ? Number.POSITIVE_INFINITY : busyMs
   }, freeMs)
 }
 

@@ -13,7 +13,6 @@ import { isWanted } from '../../proto/task-state.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState } from '../model/task.ts'
 import type { Round } from '../store/round.ts'
-import type { View } from '../store/view.ts'
 import { waitsForRoom } from './overlap.ts'
 import type { SlotWork } from './slot-work.ts'
 import { getStopWaitMs, isUnplaced, PLACE_WAIT_MS } from './slots.ts'
@@ -25,12 +24,6 @@ import type { Update } from './update-failures.ts'
  * deployment.
  */
 export const STALL_MS: number = 10 * MINUTE_MS
-
-/**
- * The first agent version that rejects a task whose preparation keeps failing. Older agents retry
- * forever.
- */
-const RETRY_LIMIT_SINCE = 3
 
 export type Stall = {
   /**
@@ -93,17 +86,6 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
     }))
     .sort((left, right) => left.atMs - right.atMs)
   return first
-}
-
-/**
- * Returns the cluster time at which an update gives up on a task whose preparation keeps failing.
- * Only tasks on older agent versions need this, because those retry forever. Returns undefined for
- * other tasks.
- */
-export function findRetryEndMs(view: View, task: Task): number | undefined {
-  if (getState(task) !== 'preparing' || task.status?.error === '') return undefined
-  const version = view.nodes.get(task.nodeId)?.description?.version ?? 0
-  return version < RETRY_LIMIT_SINCE ? task.createdClusterMs + STALL_MS : undefined
 }
 
 /**

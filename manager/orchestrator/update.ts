@@ -28,16 +28,10 @@ import {
   newMessage,
   type ReasonCode,
 } from '../../rules/reasons/codes.ts'
-import { findTakenPort } from '../model/claims/ports.ts'
-import { supportsVersion } from '../model/cluster-version.ts'
-import { rollsBackOnFailure } from '../model/following/tag-failures.ts'
-import { withRevision } from '../model/history/service-history.ts'
+import { undoUpdate } from '../model/history/undo.ts'
 import { isJob } from '../model/mode.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
-import { listMissingReferences } from '../model/references.ts'
 import { describeCanary, findCanaryEnd } from '../model/routes/canary.ts'
-import { findRouteObstacle } from '../model/routes/claims.ts'
-import { keepServiceLogins } from '../model/routes/kept-logins.ts'
 import { isHeldBack, isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import {
@@ -46,9 +40,7 @@ import {
   isPaused,
   isRollback,
   isUnderWay,
-  rollBack,
 } from '../model/update-status.ts'
-import { withKeptFence } from '../model/volumes/kept-fence.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { isolate } from '../store/runner.ts'
@@ -73,12 +65,6 @@ import {
 } from './update-failures.ts'
 import { assessSlot, replaceInSlot } from './update-slot.ts'
 import { findStall, findStuckStop } from './update-stall.ts'
-
-/**
- * The cluster version (the data format that all managers support) that introduced the field
- * `UpdateStatus.followsRollback`.
- */
-const FOLLOWS_ROLLBACK_SINCE = 3
 
 /**
  * The in-memory state of the update reconciler. It is not replicated, so a new leader rebuilds it
@@ -230,7 +216,7 @@ function beginStatus(round: Round, service: Service): UpdateStatus {
   const followsRollback = isRollback(ended) || ended?.followsRollback === true
   return {
     ...emptyUpdateStatus,
-    followsRollback: followsRollback && supportsVersion(round.view, FOLLOWS_ROLLBACK_SINCE),
+    followsRollback,
     state: 'updating',
     startedMs: round.wallMs,
     startedClusterMs: round.now,
@@ -422,7 +408,7 @@ type Abortion = {
 
 /**
  * Aborts a failed update. The service is rolled back if its spec asks for that and the previous
- * spec is still usable. Otherwise the update is paused.
+ * spec is still usable. Otherwise the update is paused, and `manager/verification` decides.
  */
 function abortUpdate(
   round: Round,
@@ -439,53 +425,18 @@ function abortUpdate(
     }
   }
   if (isRollback(status)) return pause('rollback-paused', `rollback paused ${cause}`)
-  if (!rollsBackOnFailure(service)) return pause('paused', `update paused ${cause}`)
+  if (service.spec?.update?.failureAction !== 'rollback')
+    return pause('paused', `update paused ${cause}`)
   if (status.followsRollback)
     return pause('paused', `update paused ${cause}: the service was already rolled back`)
-  const obstacle = findRollbackBlocker(round, service)
-  if (obstacle !== undefined)
-    return pause('paused', `update paused ${cause}: the previous spec ${obstacle}`)
-  const { now, wallMs } = round
-  const older = keepServiceLogins(round.view, service.spec, service.previousSpec)
-  const previousSpec = older && withKeptFence(round.view, service, older)
-  const rolledBack = rollBack(
-    { ...service, previousSpec },
-    { now, wallMs, ...newMessage(`update rolled back ${cause}`, ['rolled-back']) },
-  )
-  if (rolledBack === undefined)
-    return pause('paused', `update paused ${cause}: there is no previous spec to roll back to`)
-  const object = withRevision({ view: round.view, now, wallMs, author: '' }, rolledBack, 'failed')
+  const object = undoUpdate(round, service, cause)
+  if (typeof object === 'string') return pause('paused', `update paused ${cause}: ${object}`)
   return { changes: [{ kind: 'update', table: 'services', object }] }
 }
 
 function findReason({ view }: Round, taskId: string): string {
   const error = view.tasks.get(taskId)?.status?.error ?? ''
   return error === '' ? '' : `: ${error}`
-}
-
-/**
- * Returns why the service cannot be rolled back to its previous spec, or undefined if it can. For
- * example, a secret may no longer exist, or another service may have published the same port in the
- * meantime.
- */
-function findRollbackBlocker({ view }: Round, service: Service): string | undefined {
-  const { id, spec, previousSpec } = service
-  if (previousSpec === undefined) return undefined
-  // Refuse a rollback that would change neither the tasks nor the published ports. It would only
-  // undo an unrelated change, such as scaling.
-  if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
-    return 'has the same tasks'
-  const missing = (['secret', 'config'] as const).flatMap((kind) =>
-    listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
-  )
-  if (missing.length > 0) return `refers to ${missing.join(', ')}, which no longer exists`
-  const route = findRouteObstacle(view, service)
-  if (route !== undefined) return route
-  const taken = findTakenPort(view, previousSpec.endpoint, id)
-  if (taken === undefined) return undefined
-  const { protocol, publishedPort } = taken.port
-  // Those who read this message may not be allowed to see the other service.
-  return `publishes port ${publishedPort}/${protocol}, which another service now uses`
 }
 
 function statusChanges(service: Service, status: UpdateStatus): readonly Change[] {

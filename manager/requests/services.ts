@@ -225,7 +225,7 @@ function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boo
 function checkAgainst(view: View, spec: ServiceSpec, id: string): ServiceSpec {
   checkStopAfter(view, spec)
   checkAutoscale(view, spec)
-  checkTagSettings(view, spec)
+  checkTagSettings(spec)
   checkReferenced(view, spec)
   checkBackupSecrets(view, spec)
   checkPublished(view, spec, id)

@@ -21,7 +21,6 @@ import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
-import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
@@ -122,7 +121,7 @@ export function addRevision(
     current?.services.length === services.length &&
     services.every((spec, index) => isSameSpec(spec, current.services[index]))
   if (isSame) {
-    const object = files === undefined ? current : withFiles(view, current, files, filesAuthor)
+    const object = files === undefined ? current : withFiles(current, files, filesAuthor)
     if (!isEqual([object.files, object.filesAuthor], [current.files, current.filesAuthor]))
       draft.apply([{ kind: 'update', table: 'stacks', object }])
     return
@@ -145,30 +144,25 @@ export function addRevision(
     ...newChanges(changes, isRollback ? ['rollback'] : []),
   }
   const specVersions = present.map(({ specVersion }) => specVersion)
-  const object = supportsVersion(view, HISTORY_SINCE)
-    ? { ...stack, specVersions, history: [entry, ...kept] }
-    : stack
+  const object = { ...stack, specVersions, history: [entry, ...kept] }
   const old = [
     ...revisions.filter((each) => !kept.some(({ number }) => number === each.revision)),
     ...listTombstones(view, name),
   ]
   draft.apply([
-    { kind: 'create', table: 'stacks', object: withFiles(view, object, files ?? [], filesAuthor) },
+    { kind: 'create', table: 'stacks', object: withFiles(object, files ?? [], filesAuthor) },
     ...old.map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ])
 }
 
 /** The files are only a record, so a revision goes without them if it has no room for them. */
 function withFiles(
-  view: View,
   stack: Stack,
   files: readonly ComposeFile[],
   author: FilesAuthor | undefined,
 ): Stack {
-  const hasAuthor = files.length > 0 && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
-  const whole = { ...stack, files, filesAuthor: hasAuthor ? author : undefined }
-  const fits =
-    supportsVersion(view, HISTORY_SINCE) && encodeStack(whole).length <= REVISION_BYTES_MAX
+  const whole = { ...stack, files, filesAuthor: files.length > 0 ? author : undefined }
+  const fits = encodeStack(whole).length <= REVISION_BYTES_MAX
   return fits ? whole : { ...stack, files: [], filesAuthor: undefined }
 }
 

@@ -37,7 +37,6 @@ import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
-import { hasSafeguards } from '../model/production.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { countSlots } from '../model/stack-settings/previews.ts'
@@ -89,7 +88,6 @@ export function checkStackName(name: string): void {
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
   const handled = withCopies(view, given, deploy(view, given, context))
   checkAuthors(view, given, handled.changes, context)
-  if (!hasSafeguards(view)) return handled
   const after = viewAfter(view, handled.changes)
   checkSwaps({ before: view, after }, given.name, given.leavesVolumes)
   return handled

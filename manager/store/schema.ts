@@ -87,6 +87,7 @@ const TABLES = {
       spec?.annotations?.labels.has(FOLLOW_LABEL) ? 'followed' : undefined,
     ),
     index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
+    index('verified', ({ verification }) => (verification?.state === 'open' ? 'open' : undefined)),
     index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
     index('plugins', ({ spec }) => listVolumePlugins(spec?.task)[0] && 'plugins'),
     index('stack', ({ spec }) => spec?.annotations?.labels.get(STACK_LABEL)?.toLowerCase()),

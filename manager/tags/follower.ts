@@ -11,9 +11,8 @@ import type { SwarmError } from '../../lib/errors.ts'
 import type { ServiceFollow } from '../../proto/gen/follow-tag.ts'
 import type { FollowOwner } from '../../proto/gen/following.ts'
 import { type CodedNote, newNote } from '../../rules/reasons/codes.ts'
-import { supportsVersion } from '../model/cluster-version.ts'
 import { findOwnerFault } from '../model/following/owner.ts'
-import { FOLLOWING_SINCE, type Trouble } from '../model/following/state.ts'
+import type { Trouble } from '../model/following/state.ts'
 import { formatImage, imageOf } from '../model/following/tag-failures.ts'
 import { checkMayFollow, type Followed, listFollowed } from '../model/following/tag-status.ts'
 import { findRegistryAuth, toImageUse } from '../model/logins/logins.ts'
@@ -63,7 +62,7 @@ export class TagFollower {
 
   tick(view: View, isLeading: boolean, time: FollowerTime): readonly FollowerEffect[] {
     const round = this.#lookups.begin(time.monotonicMs)
-    const active = (isLeading && supportsVersion(view, FOLLOWING_SINCE) ? listFollowed(view) : [])
+    const active = (isLeading ? listFollowed(view) : [])
       .filter(({ following }) => following.pause === 'none')
       .map((followed) => ({ followed, memory: this.#recall(followed, round) }))
     this.#memories = new Map(active.map(({ followed, memory }) => [followed.service.id, memory]))

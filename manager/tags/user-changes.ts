@@ -96,7 +96,7 @@ function chooseFollowing(
     const at = { message: 'a user rolled it back', wallMs }
     const left = (before && afterRollback(before, after.spec, at)) ?? emptyFollowing
     // The managers roll a failed deployment back by themselves, and its failure may have any cause.
-    if (body?.kind === 'stackRollback' && (body.stackRollback.commitRunId !== '' || !sender))
+    if (body?.kind === 'stackRollback' && !sender)
       return { ...left, failed: before?.following?.failed ?? [] }
     return withPause(withoutFailure(left, after), 'rollback')
   }

@@ -1,27 +1,31 @@
 /**
- * Opens the verification of a deployment in the same write that deploys it, and stores what the
- * leader finds out about its routes (`route-watch.ts`). `verifier.ts` ends it.
+ * Opens the verification of a change in the same write that makes it, and stores what the leader
+ * finds out about its routes (`route-watch.ts`). `verifier.ts` ends it. The deployment or rollback of
+ * a stack gets one for all its services. Each other service that a request changes gets its own.
  */
-import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { SECOND_MS } from '../../lib/clock.ts'
 import { DEFAULT_MONITOR_MS } from '../../lib/docker/defaults.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal } from '../../lib/errors.ts'
-import type { StackDeploy } from '../../proto/gen/control.ts'
+import type { StackDeploy, WriteRequest } from '../../proto/gen/control.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import {
   emptyVerification,
   type RouteTroubles,
   type Verification,
 } from '../../proto/gen/verification.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
-import { judgeService } from '../model/history/result.ts'
-import { FRESH_MS } from '../model/history/verification.ts'
+import { isFollowedUpdate } from '../model/following/tag-failures.ts'
+import { findTagSettings } from '../model/following/tag-settings.ts'
+import { FRESH_MS, judgeService, type Moment } from '../model/history/result.ts'
+import { isStack, listServices, type Subject } from '../model/history/verification.ts'
 import { isJob } from '../model/mode.ts'
-import { hasSafeguards } from '../model/production.ts'
 import { listRoutes } from '../model/routes/routes.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
 import { replacesTasks } from '../model/start-order.ts'
+import { findCurrentStatus, isRollback, keepsFailure } from '../model/update-status.ts'
+import { listUserServices } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
@@ -30,112 +34,251 @@ import type { View } from '../store/view.ts'
 const WATCH_MS = 30 * SECOND_MS
 /** The routers need this long to show errors. */
 const ROUTE_WATCH_MIN_MS = 10 * SECOND_MS
-/** The errors of a deployment may go on for this long after its rollback. */
-const AFTERMATH_MS = 2 * MINUTE_MS
 const NEW_ROUTES_MAX = 100
 
-type Deployed = {
+/** The state before a write and after it. */
+type Write = Pick<HandlerContext, 'now' | 'wallMs'> & {
   readonly before: View
   readonly after: View
-  readonly request: StackDeploy
-  /** The stack's newest revision before the deployment, and the one with its previous state. */
-  readonly last: Stack | undefined
-  readonly formerRevision: number
 }
 
-export function withVerification(
+/** Returns the changes of a request, with the verifications that they open. */
+export function withVerifications(
   before: View,
-  request: StackDeploy,
-  context: HandlerContext,
-  handled: Handled,
-): Handled {
-  if (!supportsVersion(before, SAFE_DEPLOYMENTS_SINCE)) return handled
+  { body: outer }: WriteRequest,
+  { changes, reply }: Handled,
+  { now, wallMs }: HandlerContext,
+): readonly Change[] {
+  const body = outer?.kind === 'restricted' ? outer.restricted.request?.body : outer
+  const request = body?.kind === 'stackDeploy' ? body.stackDeploy : undefined
+  const name = body?.kind === 'stackRollback' ? body.stackRollback.name : request?.name
+  const changed = changes.flatMap((each) =>
+    each.table === 'services' && each.kind !== 'remove' && isNewVersion(before, each.object)
+      ? each.object.id
+      : [],
+  )
+  const restored = changes.flatMap((each) =>
+    each.table === 'volumes' && each.kind !== 'remove' && beginsRestore(before, each.object)
+      ? each.object
+      : [],
+  )
+  if (name === undefined && changed.length + restored.length === 0) return changes
   const draft = new Draft(before)
-  draft.apply(handled.changes)
-  const after = draft.view
-  const revisions = listRevisions(after, request.name)
-  const [current] = revisions
-  if (current === undefined) return handled
-  const [last] = listRevisions(before, request.name)
-  const formerRevision = handled.reply.formerRevision ?? 0
-  const verification = open({ before, after, request, last, formerRevision }, current, context)
-  let { changes } = handled
-  for (const each of revisions) {
-    const stored = each.verification
-    if (each === current && verification) changes = put(changes, { ...each, verification })
-    else if (stored?.rollbackRevision && !stored.isDismissed)
-      changes = put(changes, { ...each, verification: { ...stored, isDismissed: true } })
-  }
-  return { ...handled, changes }
+  draft.apply(changes)
+  const write = { before, after: draft.view, now, wallMs }
+  const [current, ...older] = listRevisions(draft.view, name ?? '')
+  const ofStack = current && openForStack(write, current, request, reply.formerRevision ?? 0)
+  const covered = new Set(current ? listServices(draft.view, current).map(({ id }) => id) : [])
+  const services = changed.flatMap((id) =>
+    covered.has(id) ? [] : (draft.view.services.get(id) ?? []),
+  )
+  const dismissed = (request ? older : []).flatMap(({ verification, ...stack }) =>
+    verification?.rollbackRevision && !verification.isDismissed
+      ? { ...stack, verification: { ...verification, isDismissed: true } }
+      : [],
+  )
+  const subjects: readonly Subject[] = [
+    ...(current && ofStack ? [{ ...current, verification: ofStack }] : []),
+    ...dismissed,
+    ...services.flatMap((each) => openForService(write, each) ?? []),
+    ...listUserServices(draft.view, restored).map((each) => openForRestore(write, each)),
+  ]
+  return subjects.reduce(put, changes)
 }
 
-/** The revision is never stored without its verification, even if a write takes several entries. */
-function put(changes: readonly Change[], object: Stack): readonly Change[] {
+function isNewVersion(before: View, { id, specVersion }: Service): boolean {
+  return before.services.get(id)?.specVersion !== specVersion
+}
+
+function beginsRestore(before: View, volume: SwarmVolume): boolean {
+  return isBeingRestored(volume) && !isBeingRestored(before.volumes.get(volume.id))
+}
+
+export function isBeingRestored(volume: SwarmVolume | undefined): boolean {
+  return volume?.operation?.kind === 'restore' || volume?.checkpoints?.rewind !== undefined
+}
+
+/** An object is never stored without its verification, even if a write takes several entries. */
+function put(changes: readonly Change[], subject: Subject): readonly Change[] {
   const at = changes.findLastIndex(
-    (each) => each.table === 'stacks' && each.kind !== 'remove' && each.object.id === object.id,
+    (each) => each.kind !== 'remove' && each.object.id === subject.id,
   )
-  const kind = changes[at]?.kind === 'create' ? 'create' : 'update'
-  const change = { kind, table: 'stacks', object } as const
+  const change = toChange(subject, changes[at]?.kind === 'create' ? 'create' : 'update')
   return at < 0 ? [...changes, change] : changes.with(at, change)
 }
 
-/** Returns undefined if there is nothing to verify, or the command's own wait is enough. */
-function open(
-  deployed: Deployed,
+export function toChange(subject: Subject, kind: 'create' | 'update' = 'update'): Change {
+  return isStack(subject)
+    ? { kind, table: 'stacks', object: subject }
+    : { kind, table: 'services', object: subject }
+}
+
+/** `request` is undefined for a rollback. Returns undefined if there is nothing new to verify. */
+function openForStack(
+  write: Write,
   current: Stack,
-  { now, wallMs }: HandlerContext,
+  request: StackDeploy | undefined,
+  ownFormer: number,
 ): Verification | undefined {
-  const { before, after, request, last } = deployed
-  const [were, services] = [before, after].map((view) => listStackServices(view, request.name))
-  if (were === undefined || services === undefined) return undefined
-  const routes = listKeys(after, services)
-  const isGuarded = hasSafeguards(before)
-  if (!isGuarded && routes.length === 0) return undefined
-  // A deployment that follows an unproven one answers for both, and goes back behind both.
+  const { before, after, now } = write
+  const [last] = listRevisions(before, current.name)
   const prior = last?.verification
-  const isUnproven =
-    prior?.state === 'open' || (prior?.state === 'failed' && now < prior.endedClusterMs + FRESH_MS)
-  const inherited = isUnproven ? prior : undefined
-  const own = services.filter((each) => isChanged(deployed, each))
-  const isPruned = were.some(({ id }) => after.services.get(id) === undefined)
-  const isRepeated = own.length === 0 && !isPruned
-  if (isRepeated && (!inherited || (current.id === last?.id && prior?.state === 'open')))
-    return undefined
-  const changed = services.filter(
-    (each) => own.includes(each) || inherited?.specVersions.has(each.id),
+  const unproven = request && findUnproven(write, prior)
+  if (current.id === last?.id && (!unproven || prior?.state === 'open')) return undefined
+  const [were, services] = [before, after].map((view) => listStackServices(view, current.name))
+  const changed = (services ?? []).filter(
+    (each) =>
+      isChanged(write, each) || isScaled(write, each) || unproven?.specVersions.has(each.id),
   )
-  const formerRevision = inherited?.formerRevision ?? deployed.formerRevision
-  const known = new Set(listKeys(before, were))
-  const isNew = (key: string): boolean => !known.has(key) || !!inherited?.newRoutes.includes(key)
-  const undone = listRevisions(before, request.name)[1]?.verification
-  const isAftermath =
-    !prior && undone?.state === 'failed' && now < undone.endedClusterMs + AFTERMATH_MS
-  const usualMs = isGuarded || formerRevision > 0 ? WATCH_MS : 0
+  const isWatched =
+    unproven !== undefined ||
+    changed.some((each) => isChanged(write, each)) ||
+    (were ?? []).some(({ id }) => after.services.get(id) === undefined)
+  const opened = open(write, {
+    were: were ?? [],
+    services: services ?? [],
+    changed,
+    isWatched,
+    prior,
+    unproven,
+  })
+  if (request === undefined) return asRollback(opened, prior)
+  const { isAtomic, timeoutMs, keepsFailed } = request
+  const formerRevision =
+    unproven && (unproven.formerRevision > 0 || !isAtomic) ? unproven.formerRevision : ownFormer
+  const isKept =
+    changed.some(({ spec }) => keepsFailed.includes(spec?.annotations?.name ?? '')) ||
+    (request.services.length > 0 && keepsFailed.length >= request.services.length)
+  const isFirst = formerRevision === 0 || formerRevision === current.revision
   return {
-    ...emptyVerification,
-    startedClusterMs: now,
-    blamedFromWallMs: (inherited ?? (isAftermath ? undone : undefined))?.blamedFromWallMs ?? wallMs,
-    specVersions: new Map(changed.map(({ id, specVersion }) => [id, specVersion])),
-    watchMs: getWatchMs(changed, usualMs, routes.length > 0),
+    ...opened,
     formerRevision,
-    obstacle: findObstacle(
-      deployed,
-      changed,
-      formerRevision === current.revision ? 0 : formerRevision,
-    ),
-    failedBeforeIds:
-      inherited?.failedBeforeIds ??
-      were
-        .filter((each) => changed.some(({ id }) => id === each.id))
-        .filter((each) => judgeService({ view: before, now }, each) === 'failed')
-        .map(({ id }) => id),
-    newRoutes: routes.filter(isNew).slice(0, NEW_ROUTES_MAX),
-    pages: inherited?.pages ?? [],
-    isCommit: request.commitRunId !== '',
+    isAtomic,
+    deadlineClusterMs: isAtomic && timeoutMs > 0 ? now + timeoutMs : 0,
+    obstacle: isFirst
+      ? 'the stack has no earlier revision to go back to'
+      : isKept
+        ? '--no-rollback or a failure_action asks to keep it'
+        : '',
   }
 }
 
-function isChanged({ before, after }: Deployed, service: Service): boolean {
+/** Returns the service with a new verification, or undefined if its open one covers the change. */
+export function openForService(write: Write, service: Service): Service | undefined {
+  const old = write.before.services.get(service.id)
+  const prior = service.verification
+  const isBack = isRollback(findCurrentStatus(service))
+  const isNew = isChanged(write, service)
+  if (!isNew && !isBack && prior?.state === 'open') return undefined
+  const isCurrent = (old?.trial?.startedClusterMs ?? 0) <= (prior?.startedClusterMs ?? 0)
+  const unproven = isNew && !isBack && isCurrent ? findUnproven(write, prior) : undefined
+  const services = listServices(write.after, service)
+  const were = services.flatMap(({ id }) => write.before.services.get(id) ?? [])
+  // A new service replaces nothing that worked, so only routes are a reason to watch it.
+  const isWatched = old
+    ? isNew || (isBack && prior?.state === 'failed')
+    : listRoutes(write.after, service.spec).length > 0
+  const opened = open(write, { were, services, changed: [service], isWatched, prior, unproven })
+  if (isBack) return withOwn(write, service, asRollback(opened, prior))
+  const formerRevision = unproven?.formerRevision || service.previousSpecVersion
+  const obstacle = findObstacle(service, { isFirst: old === undefined, isNew })
+  return withOwn(write, service, { ...opened, formerRevision, obstacle })
+}
+
+function findObstacle(
+  service: Service,
+  { isFirst, isNew }: Readonly<Record<'isFirst' | 'isNew', boolean>>,
+): string {
+  if (isFirst) return 'the service has no earlier revision to go back to'
+  if (isJob(service)) return 'a rollback would run the job again'
+  if (!isNew) return 'the change has replaced no task'
+  if (keepsFailure(service.spec)) return 'its failure_action asks to keep it'
+  const isAsked = service.spec?.update?.failureAction === 'rollback'
+  const isKept = isFollowedUpdate(service) && findTagSettings(service.spec)?.rollsBack === false
+  return isKept && !isAsked ? 'the following of its tag asks to keep it' : ''
+}
+
+function openForRestore(write: Write, service: Service): Service {
+  const services = listServices(write.after, service)
+  const opened = open(write, { were: services, services, changed: [service], isWatched: true })
+  const obstacle = 'a restore is not rolled back'
+  return withOwn(write, service, { ...opened, change: 'restore', awaitsData: true, obstacle })
+}
+
+/** Gives the service a new verification. The previous one goes into its history. */
+function withOwn({ now, wallMs }: Write, service: Service, verification: Verification): Service {
+  const { id, verification: prior } = service
+  const ended = prior?.state === 'open' ? end({ now, wallMs }, prior, 'replaced') : prior
+  const history = service.history.map((entry) =>
+    entry.number === prior?.specVersions.get(id) ? { ...entry, verification: ended } : entry,
+  )
+  return { ...service, history, verification }
+}
+
+/** Returns the verification with its result, and without what only the watch has needed. */
+export function end(
+  { now, wallMs }: Pick<Write, 'now' | 'wallMs'>,
+  verification: Verification,
+  state: Verification['state'],
+): Verification {
+  const times = { endedClusterMs: now, endedWallMs: wallMs }
+  return { ...verification, ...times, state, troubles: [], pages: [], isCommit: false }
+}
+
+/** A deployment that follows an unproven one answers for both, and goes back behind both. */
+function findUnproven({ now }: Write, prior: Verification | undefined): Verification | undefined {
+  const isFresh = prior?.state === 'failed' && now < prior.endedClusterMs + FRESH_MS
+  return prior?.change === 'deployment' && prior.watchMs > 0 && (prior.state === 'open' || isFresh)
+    ? prior
+    : undefined
+}
+
+type Opening = {
+  /** The services of the stack before the write and after it, and those to judge. */
+  readonly were: readonly Service[]
+  readonly services: readonly Service[]
+  readonly changed: readonly Service[]
+  /** False if it is enough that the tasks start, as after a scaling. */
+  readonly isWatched: boolean
+  readonly prior?: Verification | undefined
+  readonly unproven?: Verification | undefined
+}
+
+function open(write: Write, opening: Opening): Verification {
+  const { before, after, now, wallMs } = write
+  const { were, services, changed, prior, unproven } = opening
+  const routes = listKeys(after, services)
+  const known = new Set(listKeys(before, were))
+  const isNew = (key: string): boolean => !known.has(key) || !!unproven?.newRoutes.includes(key)
+  // The errors of a deployment may go on for a moment after its rollback.
+  const aftermath = prior?.change === 'rollback' && prior.state === 'open' ? prior : undefined
+  const at: Moment = { view: before, now }
+  return {
+    ...emptyVerification,
+    startedClusterMs: now,
+    blamedFromWallMs: (unproven ?? aftermath)?.blamedFromWallMs ?? wallMs,
+    specVersions: new Map(changed.map(({ id, specVersion }) => [id, specVersion])),
+    watchMs: opening.isWatched ? getWatchMs(changed, routes.length > 0) : 0,
+    failedBeforeIds:
+      unproven?.failedBeforeIds ??
+      were
+        .filter((each) => changed.some(({ id }) => id === each.id))
+        .filter((each) => judgeService(at, each) === 'failed')
+        .map(({ id }) => id),
+    newRoutes: routes.filter(isNew).slice(0, NEW_ROUTES_MAX),
+    pages: unproven?.pages ?? [],
+  }
+}
+
+/** `undone` is the verification of the change before the rollback. */
+function asRollback(opened: Verification, undone: Verification | undefined): Verification {
+  const isUnproven = undone?.state === 'open' || undone?.state === 'failed'
+  const { blamedFromWallMs } = isUnproven ? undone : opened
+  const obstacle = 'a rollback is not rolled back'
+  return { ...opened, change: 'rollback', obstacle, blamedFromWallMs }
+}
+
+function isChanged({ before, after }: Write, service: Service): boolean {
   const old = before.services.get(service.id)
   return (
     old === undefined ||
@@ -144,29 +287,20 @@ function isChanged({ before, after }: Deployed, service: Service): boolean {
   )
 }
 
+function isScaled({ before }: Write, service: Service): boolean {
+  return (
+    !isJob(service) && !isEqual(before.services.get(service.id)?.spec?.mode, service.spec?.mode)
+  )
+}
+
 /** A service's own `monitor` replaces the usual time. Jobs alone need no watch. */
-function getWatchMs(changed: readonly Service[], usualMs: number, hasRoutes: boolean): number {
+function getWatchMs(changed: readonly Service[], hasRoutes: boolean): number {
   const timesMs = changed
     .filter((each) => !isJob(each))
     .map(({ spec }) => spec?.update?.monitorMs || DEFAULT_MONITOR_MS)
-    .map((ms) => (ms === DEFAULT_MONITOR_MS ? usualMs : ms))
+    .map((ms) => (ms === DEFAULT_MONITOR_MS ? WATCH_MS : ms))
   if (!hasRoutes) return Math.max(0, ...timesMs)
-  return Math.max(ROUTE_WATCH_MIN_MS, ...(timesMs.length === 0 ? [usualMs] : timesMs))
-}
-
-function findObstacle(
-  { before, request }: Deployed,
-  changed: readonly Service[],
-  target: number,
-): string {
-  if (target === 0) return 'the stack has no earlier revision to go back to'
-  if (!hasSafeguards(before)) return 'the swarm has no production settings of this version'
-  const isStated = changed.some(({ spec }) =>
-    request.keepsFailed.includes(spec?.annotations?.name ?? ''),
-  )
-  const isForAll =
-    request.services.length > 0 && request.keepsFailed.length >= request.services.length
-  return isStated || isForAll ? '--no-rollback or a failure_action asks to keep it' : ''
+  return Math.max(ROUTE_WATCH_MIN_MS, ...(timesMs.length === 0 ? [WATCH_MS] : timesMs))
 }
 
 function listKeys(view: View, services: readonly Service[]): readonly string[] {
@@ -175,14 +309,14 @@ function listKeys(view: View, services: readonly Service[]): readonly string[] {
 
 /** A route that was in trouble already keeps its time. */
 export const handleRouteTroubles: Handle<RouteTroubles> = (view, request, { now }) => {
-  const stack = view.stacks.get(request.revisionId)
-  const stored = stack?.verification
-  if (stack === undefined || stored?.state !== 'open')
+  const subject = view.stacks.get(request.subjectId) ?? view.services.get(request.subjectId)
+  const stored = subject?.verification
+  if (subject === undefined || stored?.state !== 'open')
     throw refusal('the verification of the deployment has ended', 'aborted')
   const troubles = request.troubles.map((trouble) => {
     const known = stored.troubles.find(({ route }) => route === trouble.route)
     return { ...trouble, sinceClusterMs: known?.sinceClusterMs ?? now }
   })
-  const object = { ...stack, verification: { ...stored, troubles, pages: request.pages } }
-  return { changes: [{ kind: 'update', table: 'stacks', object }], reply: {} }
+  const verification = { ...stored, troubles, pages: request.pages }
+  return { changes: [toChange({ ...subject, verification })], reply: {} }
 }

@@ -15,14 +15,11 @@ import type {
   Verification,
 } from '../../proto/gen/verification.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { limitText } from '../model/following/state.ts'
-import { listServices } from '../model/history/verification.ts'
-import { hasSafeguards } from '../model/production.ts'
+import { listServices, type Subject } from '../model/history/verification.ts'
 import type { CheckedCount } from '../model/routes/route-counts.ts'
 import { listRoutedServices } from '../model/routes/routes.ts'
 import { findProbePath, listWatchedRoutes } from '../model/routes/watched-routes.ts'
-import { findStackName } from '../model/stacks.ts'
 import { getState } from '../model/task.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
@@ -83,11 +80,11 @@ export class RouteWatch {
 
   /** Returns the probes to send now. The caller passes each list to `probed` when it has ended. */
   planProbes(view: View, nowMs: number): readonly RouteProbe[] {
-    const deployed = listDeployedStacks(view)
+    const deployed = listVerifiedServices(view)
     const calmMs = Math.max(EVERY_MS.calm, this.#memories.size * CALM_PER_ROUTE_MS)
     const due = this.#list(view).flatMap(({ service, route, memory }) => {
       const path = findProbePath(route)
-      const isDeployed = deployed.has(findStackName(service) ?? '')
+      const isDeployed = deployed.has(service.id)
       const isFailing = memory.error !== '' || service.routeFailure?.failsProbes === true
       const everyMs = isDeployed ? EVERY_MS.deployed : isFailing ? EVERY_MS.failing : calmMs
       if (path === undefined || memory.isProbing || nowMs - memory.sentMs < everyMs) return []
@@ -115,7 +112,7 @@ export class RouteWatch {
     probes: { readonly sent: readonly RouteProbe[]; readonly results: readonly RouteProbe[] },
     { monotonicMs, wallMs }: Time,
   ): readonly RouteProbe[] {
-    const deployed = listDeployedStacks(view)
+    const deployed = listVerifiedServices(view)
     const results = new Map(probes.results.map((each) => [keyOf(each.serviceId, each.route), each]))
     return probes.sent.flatMap(({ serviceId, route }) => {
       const memory = this.#memories.get(keyOf(serviceId, route))
@@ -126,10 +123,11 @@ export class RouteWatch {
       // A new leader knows only from the store that the route has been failing.
       const isKnown = memory.answeredMs < 0 && service.routeFailure?.routes.includes(route)
       memory.answeredMs = monotonicMs
-      const verification = deployed.get(findStackName(service) ?? '')
+      const verification = deployed.get(serviceId)
       const isDeployed = verification !== undefined
       if (verification?.pages.includes(`${route} ${result.path}`)) memory.pagePath = result.path
-      const error = result.error || findLostPage(memory, result, isDeployed && hasSafeguards(view))
+      const error =
+        result.error || findLostPage(memory, result, verification?.change === 'deployment')
       memory.goodRun = error === '' ? memory.goodRun + 1 : 0
       memory.probesFailWallMs =
         error === '' ? undefined : (memory.probesFailWallMs ?? (isKnown ? 0 : wallMs))
@@ -150,10 +148,8 @@ export class RouteWatch {
     }
     if (this.#leadingSinceMs === undefined) return []
     const isNew = nowMs - this.#leadingSinceMs < STALE_MS
-    return [...view.stacks.list()].flatMap((stack) => {
-      const { id, verification } = stack
-      if (verification?.state !== 'open') return []
-      const routes = listServices(view, stack).flatMap((service) =>
+    return listVerified(view).flatMap(({ subject, verification }) => {
+      const routes = listServices(view, subject).flatMap((service) =>
         listWatchedRoutes(view, service).map(({ route }) => {
           const key = getRouteKey(route)
           return { key, serviceId: service.id, memory: this.#memories.get(keyOf(service.id, key)) }
@@ -169,20 +165,19 @@ export class RouteWatch {
         })
         .slice(0, TROUBLES_MAX)
       const seen = routes.flatMap(({ key, memory }) =>
-        memory?.pagePath && hasSafeguards(view) ? `${key} ${memory.pagePath}` : [],
+        memory?.pagePath ? `${key} ${memory.pagePath}` : [],
       )
       const pages = [...new Set([...verification.pages, ...seen])].slice(0, PAGES_MAX)
       const isStored = isEqual([troubles, pages], [verification.troubles, verification.pages])
-      return isStored ? [] : [{ revisionId: id, troubles, pages }]
+      return isStored ? [] : [{ subjectId: subject.id, troubles, pages }]
     })
   }
 
   /** Lists the watched routes, and forgets all others. */
   #list(view: View): readonly Watched[] {
-    const services = supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? listRoutedServices(view) : []
     const known = new Map(this.#memories)
     this.#memories.clear()
-    return [...services].flatMap((service) =>
+    return [...listRoutedServices(view)].flatMap((service) =>
       (isolate('services', service.id, () => listWatchedRoutes(view, service)) ?? []).map(
         ({ route, percent }) => {
           const key = keyOf(service.id, getRouteKey(route))
@@ -228,11 +223,20 @@ function findTrouble(
   return { symptom: error, isOld: isOld(probesFailWallMs), sinceClusterMs: 0 }
 }
 
-/** Returns the open verifications by the names of their stacks. */
-function listDeployedStacks(view: View): ReadonlyMap<string, Verification> {
+/** Returns the open verifications that watch routes. */
+function listVerified(view: View): readonly { subject: Subject; verification: Verification }[] {
+  return [...view.stacks.list(), ...view.services.by('verified', 'open')].flatMap((subject) => {
+    const { verification } = subject
+    const isWatching = verification?.state === 'open' && !verification.awaitsData
+    return isWatching && verification.watchMs > 0 ? [{ subject, verification }] : []
+  })
+}
+
+/** Returns those verifications by the IDs of the services whose routes they watch. */
+function listVerifiedServices(view: View): ReadonlyMap<string, Verification> {
   return new Map(
-    [...view.stacks.list()].flatMap(({ name, verification }) =>
-      verification?.state === 'open' ? [[name, verification]] : [],
+    listVerified(view).flatMap(({ subject, verification }) =>
+      listServices(view, subject).map(({ id }) => [id, verification]),
     ),
   )
 }

@@ -11,12 +11,10 @@ import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { emptyRouteVerdict, emptyStackDeploy, type StackDeploy } from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import type { Task } from '../../proto/gen/objects.ts'
-import { emptyProduction } from '../../proto/gen/production.ts'
 import { emptyMount, type ServiceSpec } from '../../proto/gen/specs.ts'
 import { type Part, service } from '../../test/build.ts'
 import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
 import { countOf, routerNode } from '../../test/routed-objects.ts'
-import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { listStackHistory } from '../model/history/stack-history.ts'
 import { judgeVerification } from '../model/history/verification.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
@@ -51,7 +49,6 @@ beforeEach(() => {
   leader = newLeader()
   isBroken = false
   visitors = undefined
-  setSafeguards(true)
   deploy({ web: 'old', app: 'old' })
   run(40)
   const add = { ...emptyDestinationSpec, name: 'all', url: 'https://a.example' }
@@ -63,13 +60,6 @@ beforeEach(() => {
   run(2)
   probes = 0
 })
-
-function setSafeguards(isOn: boolean): void {
-  const [cluster] = shop.world.view.clusters.list()
-  const production = { ...emptyProduction, isOn, statedVersion: CLUSTER_VERSION }
-  const object = { ...defined(cluster, 'the cluster'), production }
-  shop.world.write([{ kind: 'update', table: 'clusters', object }])
-}
 
 /** `web` has the route, `migrate` is a job, and `db` has the files of a database. */
 function deploy(
@@ -159,9 +149,10 @@ function readImages(): Readonly<Record<string, unknown>> {
   )
 }
 
-/** Returns the newest verification. */
+/** Returns the verification of the newest deployment. */
 function read() {
-  return listRevisions(shop.world.view, 'shop').find((each) => each.verification)?.verification
+  const all = listRevisions(shop.world.view, 'shop').map(({ verification }) => verification)
+  return all.find((each) => each?.change === 'deployment')
 }
 
 function listNotices() {
@@ -278,7 +269,6 @@ test('two deployments in a row go back to the last one that was verified', () =>
 })
 
 test.each([
-  ['without safeguards', () => setSafeguards(false), {}, /no production settings/],
   ['on request', () => {}, { keepsFailed: ['shop_web'] }, /--no-rollback/],
   [
     'if the site failed before',

@@ -1,90 +1,188 @@
 /**
- * The control loop that ends the verifications of deployments, and rolls a failed one back
+ * The control loop that ends the verifications of changes, and rolls a failed one back
  * (docs/failed-deployments.md). The failure is stored first, so a new leader goes on with the
- * rollback. A rollback has no verification, so it is never rolled back itself.
+ * rollback. A rollback gets a verification of its own, but is never rolled back itself.
  */
+import { SECOND_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/gen/control.ts'
-import type { Stack } from '../../proto/gen/objects.ts'
+import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { Verification } from '../../proto/gen/verification.ts'
+import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { limitText } from '../model/following/state.ts'
+import { wasUndone } from '../model/history/deployment-progress.ts'
+import { getFormerSpec, isRestorable } from '../model/history/former-specs.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
-import { planUndo } from '../model/history/undo.ts'
-import { isRollbackDue, judgeVerification } from '../model/history/verification.ts'
-import { listRevisions } from '../model/stacks.ts'
+import { isUpgraded, planUndo, undoUpdate } from '../model/history/undo.ts'
+import {
+  isRollbackDue,
+  isStack,
+  judgeVerification,
+  removesStack,
+  type Subject,
+} from '../model/history/verification.ts'
+import { endRevisions, listRevisions, listStackServices } from '../model/stacks.ts'
+import { listMounted } from '../model/volumes/homes.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
 import { type Change, changedId, mergeChanges } from '../store/change.ts'
+import { Draft } from '../store/draft.ts'
 import type { Handle } from '../store/handler.ts'
 import type { Reconcile, Round } from '../store/round.ts'
+import { end, isBeingRestored, openForService, toChange } from './requests.ts'
 
 const NOTES_MAX = 20
+/** A new stack that has failed stays this long, so that the command can read the cause and its logs. */
+const REMOVAL_MS = 5 * SECOND_MS
+/** A judgement reads all tasks, so a large service is judged at most once a second. */
+const LARGE_REPLICAS = 500
 
-/** `handleWrite` handles the rollback like a user's request. */
+/** `handleWrite` handles the rollback of a stack like a user's request. */
 export function newVerificationReconciler(handleWrite: Handle<WriteRequest>): Reconcile {
-  const watched = new Set<string>()
+  /** The keys are `stacks/ID` and `services/ID`. These few are checked after each change. */
+  const stacks = new Set<string>()
+  const judgedMs = new Map<string, number>()
   return newReconciler({
-    listTouched: ({ view, changed }) => {
+    listTouched: (round) => {
+      const { view, changed } = round
       const ids = changed.all ? [...view.stacks.list()].map(({ id }) => id) : changed.ids.stacks
-      for (const id of ids) {
-        const verification = view.stacks.get(id)?.verification
-        if (verification?.state === 'open' || (verification && isRollbackDue(verification)))
-          watched.add(id)
-        else watched.delete(id)
-      }
-      return watched
+      for (const id of ids)
+        if (isPending(view.stacks.get(id))) stacks.add(`stacks/${id}`)
+        else stacks.delete(`stacks/${id}`)
+      for (const [key, ms] of judgedMs) if (round.now >= ms + SECOND_MS) judgedMs.delete(key)
+      return [...stacks, ...listTouchedServices(round).map(({ id }) => `services/${id}`)]
     },
-    reconcileKey: (round, id) => {
-      const stack = round.view.stacks.get(id)
-      const verification = stack?.verification
-      if (stack === undefined || verification === undefined) return NOTHING
-      if (verification.state === 'open') return verify(round, stack, verification)
-      return isRollbackDue(verification)
-        ? { changes: rollBack(round, stack, verification, handleWrite) }
-        : NOTHING
+    reconcileKey: (round, key) => {
+      const { table, id } = parseKey(key)
+      const subject = round.view[table].get(id)
+      const verification = subject?.verification
+      if (subject === undefined || verification === undefined || !isPending(subject)) return NOTHING
+      if (verification.state !== 'open')
+        return isStack(subject)
+          ? undoStack(round, subject, verification, handleWrite)
+          : { changes: [toChange(undoService(round, subject, verification))] }
+      const lastMs = judgedMs.get(key)
+      if (lastMs !== undefined) return { changes: [], nextMs: lastMs + SECOND_MS }
+      if (!isStack(subject) && getReplicas(subject) >= LARGE_REPLICAS) judgedMs.set(key, round.now)
+      return verify(round, subject, verification)
     },
-    subjectOf: (id) => ({ table: 'stacks', id }),
+    subjectOf: parseKey,
     keysPerRound: 20,
   })
 }
 
-function verify(round: Round, stack: Stack, verification: Verification): KeyOutcome {
-  const judgement = judgeVerification(round, stack, verification)
-  const ended = {
-    ...verification,
-    troubles: [],
-    pages: [],
-    endedClusterMs: round.now,
-    endedWallMs: round.wallMs,
-  }
+function parseKey(key: string): { readonly table: 'stacks' | 'services'; readonly id: string } {
+  const [table, id = ''] = key.split('/')
+  return { table: table === 'stacks' ? table : 'services', id }
+}
+
+function isPending(subject: Subject | undefined): boolean {
+  const verification = subject?.verification
+  return (
+    verification !== undefined && (verification.state === 'open' || isRollbackDue(verification))
+  )
+}
+
+function listTouchedServices({ view, changed: { all, ids } }: Round): readonly Service[] {
+  if (all) return [...view.services.list()].filter(isPending)
+  const touched = new Set(ids.services)
+  for (const id of ids.tasks) touched.add(view.tasks.get(id)?.serviceId ?? '')
+  if (ids.nodes.size + ids.volumes.size > 0)
+    for (const { id, verification } of view.services.by('verified', 'open'))
+      if (verification?.awaitsData || verification?.troubles[0]) touched.add(id)
+  return [...touched].flatMap((id) => view.services.get(id) ?? []).filter(isPending)
+}
+
+function verify(round: Round, subject: Subject, verification: Verification): KeyOutcome {
+  const store = (next: Verification) => ({
+    changes: [toChange({ ...subject, verification: next })],
+  })
+  const judgement = judgeVerification(round, subject, verification)
   switch (judgement.kind) {
     case 'open':
     case 'held':
-      return { changes: [], nextMs: judgement.nextMs }
+      return verification.awaitsData && !awaitsData(round, subject)
+        ? store({ ...verification, awaitsData: false, startedClusterMs: round.now })
+        : { changes: [], nextMs: judgement.nextMs }
     case 'passed':
     case 'replaced':
-      return { changes: [put(stack, { ...ended, state: judgement.kind })] }
+      return store(end(round, verification, judgement.kind))
     case 'failed': {
       const { culpritId, tasks } = judgement
+      const isUndone =
+        verification.isAtomic || (!isStack(subject) && wasUndone(subject, verification))
+      const obstacle = isUndone ? '' : verification.obstacle || judgement.obstacle
       const reason = limitText(judgement.reason)
-      const obstacle = verification.obstacle || judgement.obstacle
-      const found = { ...ended, reason, obstacle, culpritId, tasks }
-      return { changes: [put(stack, { ...found, state: 'failed' })] }
+      return store({ ...end(round, verification, 'failed'), reason, obstacle, culpritId, tasks })
     }
     default:
       return judgement satisfies never
   }
 }
 
-function rollBack(
+function awaitsData({ view }: Round, subject: Subject): boolean {
+  return (
+    !isStack(subject) && listMounted(view, subject).some(({ volume }) => isBeingRestored(volume))
+  )
+}
+
+/** Returns the service after its rollback, or with the reason why it stays. */
+function undoService(round: Round, service: Service, verification: Verification): Service {
+  const { view, now, wallMs } = round
+  const undone = wasUndone(service, verification)
+    ? service
+    : rollBackService(round, service, verification)
+  if (typeof undone === 'string')
+    return { ...service, verification: { ...verification, obstacle: limitText(undone) } }
+  const noted = {
+    ...undone,
+    verification: { ...verification, rollbackRevision: undone.specVersion },
+  }
+  const after = new Draft(view)
+  after.apply([toChange(noted)])
+  return openForService({ before: view, after: after.view, now, wallMs }, noted) ?? noted
+}
+
+function rollBackService(
+  round: Round,
+  service: Service,
+  verification: Verification,
+): Service | string {
+  const { view } = round
+  const { formerRevision, culpritId, reason, specVersions, startedClusterMs } = verification
+  if ((service.trial?.startedClusterMs ?? 0) > startedClusterMs)
+    return 'the service was changed again'
+  const entry = service.history.find(({ number }) => number === formerRevision)
+  if (formerRevision !== service.previousSpecVersion && !(entry && isRestorable(service, entry)))
+    return `revision ${formerRevision} is no longer stored`
+  const { spec } = getFormerSpec(view, service, formerRevision)
+  if (culpritId === '' && isUpgraded(view, service, spec))
+    return "its new version may have converted the database's files"
+  // A rollback undoes the update, but not the scaling that has happened since.
+  const mode = specVersions.get(service.id) === service.specVersion ? spec.mode : service.spec?.mode
+  const previous = { previousSpec: { ...spec, mode }, previousSpecVersion: formerRevision }
+  return undoUpdate(round, { ...service, ...previous }, `because ${reason}`)
+}
+
+function undoStack(
   { view, now, wallMs, random }: Round,
   stack: Stack,
   verification: Verification,
   handleWrite: Handle<WriteRequest>,
-): readonly Change[] {
+): KeyOutcome {
   const { name, revision } = stack
-  const { formerRevision, culpritId } = verification
-  const giveUp = (obstacle: string) => [put(stack, { ...verification, obstacle })]
+  const { formerRevision, culpritId, endedClusterMs } = verification
+  const store = (more: Partial<Verification>) =>
+    toChange({ ...stack, verification: { ...verification, ...more } })
+  const giveUp = (obstacle: string) => ({ changes: [store({ obstacle })] })
   if (listRevisions(view, name)[0]?.id !== stack.id) return giveUp('the stack was changed again')
+  if (removesStack(verification)) {
+    const nextMs = endedClusterMs + REMOVAL_MS
+    if (now < nextMs) return { changes: [], nextMs }
+    const removals = listStackServices(view, name).map(
+      ({ id }): Change => ({ kind: 'remove', table: 'services', id }),
+    )
+    return { changes: [...removals, ...endRevisions(view, name)] }
+  }
   const undo = planUndo(view, name, formerRevision, culpritId)
   const stackRollback = { ...emptyStackRollback, name, revision: formerRevision }
   const request = { caller: emptyCaller, body: { kind: 'stackRollback', stackRollback } } as const
@@ -112,12 +210,6 @@ function rollBack(
   if (rollbackRevision === undefined)
     return giveUp(undo.notes.at(-1) ?? 'a rollback would change nothing')
   const notes = undo.notes.slice(0, NOTES_MAX)
-  return [
-    ...changes.filter((each) => changedId(each) !== stack.id),
-    put(stack, { ...verification, rollbackRevision, notes }),
-  ]
-}
-
-function put(stack: Stack, verification: Verification): Change {
-  return { kind: 'update', table: 'stacks', object: { ...stack, verification } }
+  const others = changes.filter((each) => changedId(each) !== stack.id)
+  return { changes: [...others, store({ rollbackRevision, notes })] }
 }

@@ -1,10 +1,12 @@
 /** Runs the `BranchFollower` while this node is a manager, and carries out its jobs and writes. */
+
 import { rm } from 'node:fs/promises'
 import { defined } from '../../lib/assert.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { messageOf } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { systemRandom } from '../../lib/io/random.ts'
+import type { Log } from '../../lib/log.ts'
 import { BranchFollower, type FollowerEffect } from '../../manager/git/follower.ts'
 import { localCaller } from '../../manager/manager.ts'
 import {
@@ -16,8 +18,6 @@ import {
 import { getOwnerRights } from '../../manager/model/following/owner.ts'
 import type { CommitRun } from '../../proto/gen/branches.ts'
 import { emptyCommitBuilt } from '../../proto/gen/branches.ts'
-import type { StackRollback } from '../../proto/gen/control.ts'
-import { type OwnerWriteOptions, writeAsOwner } from '../following/owner-writes.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
 import { runJob } from '../jobs/run-job.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
@@ -25,7 +25,8 @@ import type { CommitHost } from './deploy-commit.ts'
 
 type Manager = Pick<ManagerShell, 'view' | 'status' | 'write' | 'runner'>
 
-export type FollowerShellOptions = OwnerWriteOptions & {
+export type FollowerShellOptions = {
+  readonly log: Log
   /** Returns undefined while this node runs no manager. */
   readonly findManager: () => Manager | undefined
   readonly host: CommitHost
@@ -98,9 +99,7 @@ export class FollowerShell implements LoopPart {
             body: { kind: 'branchReport', branchReport: effect.report },
           })
           .catch((error) => this.#options.log.debug({ error, stack }, 'a report was not stored'))
-        return follower.written(id, undefined)
-      case 'roll back':
-        return follower.written(id, await this.#rollBack(shell, branch, effect.request))
+        return follower.written(id)
       default:
         return effect satisfies never
     }
@@ -150,26 +149,5 @@ export class FollowerShell implements LoopPart {
     if (result.error !== '' && !signal.aborted)
       log.warn({ ...facts, reason: result.error }, 'a commit was not deployed')
     return result
-  }
-
-  /** Returns the error if the rollback has failed. */
-  async #rollBack(
-    shell: Manager,
-    { stack, following }: Branch,
-    stackRollback: StackRollback,
-  ): Promise<SwarmError | undefined> {
-    try {
-      const owner = defined(following.owner, 'a following has an owner')
-      const body = { kind: 'stackRollback', stackRollback } as const
-      await writeAsOwner(this.#options, shell, {
-        owner,
-        body,
-        action: 'follow branch',
-        object: stack,
-      })
-      return undefined
-    } catch (error) {
-      return error instanceof SwarmError ? error : new SwarmError('internal', messageOf(error))
-    }
   }
 }

@@ -1,4 +1,5 @@
-/** Records in the leader's audit log that it has rolled a deployment back, which no API request shows. */
+/** Records in the leader's audit log that it has rolled a change back, which no API request shows. */
+import { isStack, type Subject } from '../../manager/model/history/verification.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ExpiryAuditOptions } from './expiry-audit.ts'
@@ -11,11 +12,17 @@ export function newRollbackAudit({
 }: ExpiryAuditOptions): (changes: readonly Change[] | undefined, view: View) => void {
   let known = new Set<string>()
   return (changes, view) => {
-    if (changes?.every(({ table }) => table !== 'stacks')) return
-    const undone = [...view.stacks.list()].filter((each) => each.verification?.rollbackRevision)
-    const fresh = undone.filter(({ id }) => !known.has(id))
-    known = new Set(undone.map(({ id }) => id))
-    for (const { name, verification } of changes !== undefined && isLeading() ? fresh : [])
+    const changed = changes?.flatMap((each) =>
+      each.kind !== 'remove' && (each.table === 'stacks' || each.table === 'services')
+        ? each.object
+        : [],
+    )
+    if (changed?.length === 0) return
+    const undone = (changed ?? [...view.stacks.list(), ...view.services.list()]).flatMap(listUndone)
+    const fresh = undone.filter(({ key }) => !known.has(key))
+    if (changed === undefined) known = new Set()
+    for (const { key } of undone) known.add(key)
+    for (const { kind, name, reason } of changed !== undefined && isLeading() ? fresh : [])
       audit.append({
         Time: new Date().toISOString(),
         Node: view.nodes.get(nodeId)?.description?.hostname ?? nodeId,
@@ -23,11 +30,26 @@ export function newRollbackAudit({
         Role: '',
         TokenID: '',
         From: 'swarm',
-        Action: 'roll back stack',
+        Action: `roll back ${kind}`,
         Object: name,
         Result: 'ok',
         Status: 200,
-        Reason: verification?.reason ?? '',
+        Reason: reason,
       })
   }
+}
+
+function listUndone(subject: Subject) {
+  const [kind, name, verifications] = isStack(subject)
+    ? ['stack', subject.name, [subject.verification]]
+    : [
+        'service',
+        subject.spec?.annotations?.name ?? '',
+        subject.history.map((each) => each.verification),
+      ]
+  return verifications.flatMap((each) =>
+    each?.rollbackRevision
+      ? { key: `${subject.id} ${each.rollbackRevision}`, kind, name, reason: each.reason }
+      : [],
+  )
 }

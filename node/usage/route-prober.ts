@@ -1,8 +1,3 @@
-/**
- * Sends the leader's probes to a router, and takes their results. `manager/verification/route-watch.ts`
- * chooses them, and `node/host/router/probes.ts` makes the requests.
- */
-import { SAFE_DEPLOYMENTS_SINCE } from '../../manager/model/cluster-version.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { CollectorOptions } from './node-followers.ts'
@@ -23,10 +18,7 @@ export class RouteProber {
   /** Returns the router for the next probes, or undefined if there is none or too many are under way. */
   findRouter(routers: readonly Node[]): string | undefined {
     const able = routers.filter(
-      ({ status, description }) =>
-        status?.state === 'ready' &&
-        (description?.version ?? 0) >= SAFE_DEPLOYMENTS_SINCE &&
-        description?.router?.error === '',
+      ({ status, description }) => status?.state === 'ready' && description?.router?.error === '',
     )
     return this.#batches < BATCHES_MAX ? able[this.#turn % able.length]?.id : undefined
   }

@@ -151,6 +151,8 @@ export const DeploymentBody = some({
   Prune: flag,
   LeaveVolumes,
   NoRollback: about(flag, 'keeps the managers from rolling the deployment back if it fails'),
+  Atomic: about(flag, 'makes the managers undo every failure, and remove a new stack that fails'),
+  TimeoutSeconds: about(count, 'fails an atomic deployment that is not verified in this time'),
   ExpectedRevision: integer,
   RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
   ExpiresSeconds,

@@ -144,14 +144,14 @@ function showChanges(revision) {
 /** @param {Revision} revision */
 function describeVerification({ Verification }) {
   if (Verification === undefined || Verification.Reason === '') return []
-  const { State, Reason, Obstacle, Notes, RestoredRevision } = Verification
+  const { State, Reason, Obstacle, Notes, RestoredRevision, Change } = Verification
   if (State !== 'failed') return [`Not verified yet: ${Reason}`]
   const end = RestoredRevision
     ? [`The managers rolled back to revision ${RestoredRevision}.`]
-    : Obstacle === ''
+    : Obstacle === '' || Change
       ? []
       : [`The managers did not roll back, because ${Obstacle}.`]
-  return [`Failed: ${Reason}`, ...end, ...Notes]
+  return [`${Change ? `The ${Change} has failed` : 'Failed'}: ${Reason}`, ...end, ...Notes]
 }
 
 /** @param {{ stack: string, revision: number, onClose: () => void }} props */

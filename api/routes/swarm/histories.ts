@@ -1,4 +1,5 @@
 /** Lists the revisions of a service or a stack. This is a tsswarm extension to Docker's API. */
+
 import { SwarmError } from '../../../lib/errors.ts'
 import { isRestorable } from '../../../manager/model/history/former-specs.ts'
 import type { Moment } from '../../../manager/model/history/result.ts'
@@ -7,6 +8,7 @@ import {
   findRollbackTarget,
   listStackHistory,
 } from '../../../manager/model/history/stack-history.ts'
+import { listOwnVerifications } from '../../../manager/model/history/verification.ts'
 import {
   listChangedSince,
   listRevisions,
@@ -26,8 +28,10 @@ export const historyRoutes: readonly Route[] = [
     const view = await readView(api, ask)
     const service = findService(view, id)
     const at = estimateMoment(view, [service], api.wallMs())
+    const own = listOwnVerifications(service)
     return answer(listServiceHistory(at, service), service.previousSpecVersion, (entry) => ({
       Restorable: isRestorable(service, entry),
+      Verification: findVerificationJson(at, service, own.get(entry.number)),
     }))
   }),
   serve('GET /stacks/:name/history', async (api, ask, { name }) => {
@@ -44,7 +48,7 @@ export const historyRoutes: readonly Route[] = [
       Files: revisions.find(({ revision }) => revision === number)?.files.length,
       Verification: revisions
         .filter(({ revision }) => revision === number)
-        .map((stack) => findVerificationJson(at, stack))[0],
+        .map((stack) => findVerificationJson(at, stack, stack.verification))[0],
     }))
   }),
 ]
@@ -66,13 +70,17 @@ function answer(
   target: number | undefined,
   describe: (entry: Revision) => Pick<RevisionJson, 'Restorable' | 'Files' | 'Verification'>,
 ): readonly RevisionJson[] {
-  return history.map((entry) => ({
-    Revision: entry.number,
-    CreatedAt: entry.createdMs === 0 ? undefined : formatTime(entry.createdMs),
-    Author: entry.author,
-    Result: entry.result,
-    RollbackTarget: entry.number === target,
-    Changes: entry.changes,
-    ...describe(entry),
-  }))
+  return history.map((entry) => {
+    const more = describe(entry)
+    const isOpen = entry.result === 'succeeded' && more.Verification?.State === 'open'
+    return {
+      Revision: entry.number,
+      CreatedAt: entry.createdMs === 0 ? undefined : formatTime(entry.createdMs),
+      Author: entry.author,
+      Result: isOpen ? 'unfinished' : entry.result,
+      RollbackTarget: entry.number === target,
+      Changes: entry.changes,
+      ...more,
+    }
+  })
 }

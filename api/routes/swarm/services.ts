@@ -11,14 +11,12 @@ import { isEqual } from '../../../lib/equal.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { may } from '../../../manager/model/access/access.ts'
 import { toShownSpec } from '../../../manager/model/autoscaling/replicas.ts'
-import { HISTORY_SINCE } from '../../../manager/model/cluster-version.ts'
 import { isLabelKey } from '../../../manager/model/constraint.ts'
 import { findServiceLogin } from '../../../manager/model/logins/logins.ts'
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
 import { listRoutes } from '../../../manager/model/routes/routes.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
-import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
 import { getDefaultOrder } from '../../../manager/model/update-status.ts'
 import { mergeSpecs, withScaleOf } from '../../../manager/requests/merge-spec.ts'
@@ -45,7 +43,7 @@ import {
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
-import { GIVEN_VALUES_SINCE, listAsGiven, withAsGiven } from '../../shape/as-given.ts'
+import { listAsGiven, withAsGiven } from '../../shape/as-given.ts'
 import { loginToJson } from '../../shape/login.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
@@ -77,21 +75,12 @@ const REGISTRY_AUTH_FROM: ReadonlyMap<string, number> = new Map([
   ['previous-spec', 1],
 ])
 
-/**
- * The minimum cluster version for storing spec values exactly as the client wrote them, such as
- * sub-millisecond durations. Older managers cannot store these values.
- */
-const AS_GIVEN_VERSION = 3
 const OUT_OF_SEQUENCE = 'update out of sequence'
 /**
  * The maximum number of attempts to save an update. If another client changes the service
  * concurrently, the update is merged with that change and retried.
  */
 const MERGES_MAX = 20
-const AS_STORED = {
-  exactDurations: emptyServiceSpec.exactDurations,
-  networksBesideTask: emptyServiceSpec.networksBesideTask,
-}
 
 const cache = newCaches(serviceToJson)
 const cachesWithDefaults = {
@@ -160,7 +149,7 @@ async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const service = findService(view, ask.params['id'] ?? '')
   const texts = isSet(ask.query, 'insertDefaults')
-    ? cachesWithDefaults[getDefaultOrder(view, service.spec)]
+    ? cachesWithDefaults[getDefaultOrder(view, service.spec, service.stopsFirst)]
     : cache
   const login = may(ask.caller, 'registry:read') ? findServiceLogin(view, service) : undefined
   const extras = {
@@ -204,9 +193,6 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   const service = findService(view, ask.params['id'] ?? '')
   const { id } = service
   if (rollback) {
-    // An older leader would overlook the revision, and restore the previous spec.
-    const tooNew = refuseNewFeature(view, { name: 'a revision', since: HISTORY_SINCE })
-    if (revision > 0 && tooNew !== undefined) throw tooNew
     // A rollback ignores the spec in the request and uses one that the managers have stored.
     const request = { ...emptyServiceUpdate, id, version, registryAuthFrom, rollback, revision }
     const written = await writeRollback(api, request)
@@ -408,24 +394,16 @@ async function removeService(api: Api, ask: ApiRequest): Promise<Answer> {
   return Warnings.length > 0 ? json({ Warnings }) : done()
 }
 
-/**
- * Parses the spec in the request. Some spec fields exist solely to echo the client's exact input,
- * such as a duration before rounding. These fields are dropped if any manager runs a version that
- * cannot store them.
- */
 async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
   const read = serviceSpec.read(ask.body ?? {}, '')
   const view = await api.backend.read('stale')
   const given = withUnsetOrder(view, ask.body, read)
-  const [cluster] = view.clusters.list()
-  const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
   const keepsValues =
-    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_SINCE &&
     getKnownVersion(ask) !== OWN &&
     // The leader refuses a larger spec, and the comparison would be slow.
     encodeServiceSpec(given).length <= SERVICE_SPEC_BYTES_MAX
   const asGiven = new Map(keepsValues ? listAsGiven(ask.body, serviceSpec.write(given)) : [])
-  const spec = isKept ? { ...given, asGiven } : { ...given, ...AS_STORED }
+  const spec = { ...given, asGiven }
   const registryAuth = readRegistryAuth(ask.headers['x-registry-auth'])
   if (registryAuth === '' || spec.task?.container === undefined) return spec
   return { ...spec, task: { ...spec.task, container: { ...spec.task.container, registryAuth } } }

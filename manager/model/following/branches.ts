@@ -27,7 +27,6 @@ import {
 import { checkGrants, hasGrant } from '../access/grants.ts'
 import { includesStack } from '../access/stack-patterns.ts'
 import { checkBackupSecret } from '../backup-schedule.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { listVersions } from '../references.ts'
 import { findOwnerFault } from './owner.ts'
 import { describeFollowing, withPause } from './state.ts'
@@ -156,9 +155,8 @@ export function checkFollower(
   }
 }
 
-/** Returns the author to store. For settings that an older leader has stored, it is their owner. */
-export function findSettingsAuthor(view: View, branch: Branch): FollowOwner | undefined {
-  if (!supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return undefined
+/** Returns the author to store. Settings without an author belong to their owner. */
+export function findSettingsAuthor(branch: Branch): FollowOwner | undefined {
   return branch.settingsAuthor ?? branch.following.owner
 }
 

@@ -12,8 +12,6 @@ import type {
 } from '../../../proto/gen/following.ts'
 import { newNote } from '../../../rules/reasons/codes.ts'
 
-/** The cluster version from which the managers store followings. */
-export const FOLLOWING_SINCE = 4
 /** The number of failed versions that a following remembers. */
 export const FAILED_MAX = 20
 const TEXT_LENGTH_MAX = 400

@@ -1,6 +1,6 @@
 /**
- * Decides what a failed image means for a service that follows a tag: the update is rolled back,
- * and the digest is not deployed again. The orchestrator and the rollback itself call this file.
+ * Decides what a failed image means for a service that follows a tag: after the rollback, the
+ * digest is not deployed again.
  */
 import type { FailedVersion, Following } from '../../../proto/gen/following.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
@@ -26,16 +26,6 @@ export function formatImage(image: string): string {
 export function isFollowedUpdate({ following, spec, previousSpec }: Service): boolean {
   const image = imageOf(spec)
   return following?.deployed === image && imageOf(previousSpec) !== image
-}
-
-/**
- * Returns whether a failure of the service's update rolls it back. Nobody watches an update that
- * the following began, so it does not stay paused.
- */
-export function rollsBackOnFailure(service: Service): boolean {
-  const action = service.spec?.update?.failureAction ?? 'pause'
-  if (action !== 'pause') return action === 'rollback'
-  return isFollowedUpdate(service) && findTagSettings(service.spec)?.rollsBack === true
 }
 
 /** Finds a failure by its digest, because one image can have several tags. */

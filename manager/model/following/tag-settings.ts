@@ -5,10 +5,7 @@ import { FOLLOW_LABEL, parseFollowParts, SAME_TAG } from '../../../lib/docker/fo
 import { findReference, parseReference } from '../../../lib/docker/image-reference.ts'
 import { refusal, SwarmError, withErrorContext } from '../../../lib/errors.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { View } from '../../store/view.ts'
 import { isJob } from '../mode.ts'
-import { refuseNewFeature } from '../spec-versions.ts'
-import { FOLLOWING_SINCE } from './state.ts'
 import { findRange, isVersion, type VersionRange } from './tag-versions.ts'
 
 export type TagSettings = {
@@ -49,11 +46,9 @@ export function findTagSettings(spec: ServiceSpec | undefined): TagSettings | un
 }
 
 /** Throws SwarmError if the spec has the label and the service cannot follow what it says. */
-export function checkTagSettings(view: View, spec: ServiceSpec): void {
+export function checkTagSettings(spec: ServiceSpec): void {
   const text = spec.annotations?.labels.get(FOLLOW_LABEL)
   if (text === undefined) return
-  const unsupported = refuseNewFeature(view, { name: 'following a tag', since: FOLLOWING_SINCE })
-  if (unsupported !== undefined) throw unsupported
   withErrorContext(`label ${FOLLOW_LABEL}`, () => parseSettings(text, spec))
 }
 

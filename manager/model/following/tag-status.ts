@@ -34,7 +34,6 @@ export type TagStatus = {
 export function findFollowed(service: Service): Followed | undefined {
   const settings = findTagSettings(service.spec)
   const name = service.spec?.annotations?.name ?? ''
-  // An older leader stores the label and nothing else. Such a following has no owner.
   return settings && { service, name, settings, following: service.following ?? emptyFollowing }
 }
 
@@ -46,7 +45,8 @@ export function listFollowed(view: View): readonly Followed[] {
 
 export function getTagStatus({ service, settings, following }: Followed): TagStatus {
   const status = findCurrentStatus(service)
-  const isDeploying = isFollowedUpdate(service) && isUnderWay(status) && !isRollback(status)
+  const isWatched = isUnderWay(status) || service.verification?.state === 'open'
+  const isDeploying = isFollowedUpdate(service) && isWatched && !isRollback(status)
   const { pause, checksRequested, checksDone } = following
   return {
     source: formatSource(settings),

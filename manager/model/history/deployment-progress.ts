@@ -1,10 +1,11 @@
 /**
  * Says how far the services that a deployment created or changed have got. It reads only the store,
- * so a new leader goes on. `verification.ts` and `following/commit-verdict.ts` build on it.
+ * so a new leader goes on. `verification.ts` gives the verdict.
  */
 
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Canary, Service, Stack, Task } from '../../../proto/gen/objects.ts'
+import type { Verification } from '../../../proto/gen/verification.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
 import { listReachable, stateOf } from '../checkpoints/sets.ts'
@@ -13,7 +14,7 @@ import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.
 import { awaitsCheckpoint, isWaiting, replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../update-status.ts'
-import { gatherEvidence, hasJobFailed, isOwnFailure, judgeService, type Moment } from './result.ts'
+import { gatherEvidence, hasJobFailed, isOwnFailure, judgeTasks, type Moment } from './result.ts'
 
 /** A service without tasks looks finished, so the control loops get this long to create them. */
 const SETTLE_MS = 2 * SECOND_MS
@@ -21,12 +22,8 @@ const SETTLE_MS = 2 * SECOND_MS
 const START_MS = 10 * MINUTE_MS
 /** A new service often crashes once or twice until its database is up. */
 const FAILURES_MAX = 3
-
-export type Deployment = {
-  readonly deployedClusterMs: number
-  /** The spec versions that it gave its new and changed services, by their IDs. */
-  readonly specVersions: ReadonlyMap<string, number>
-}
+/** An atomic deployment waits only this long for a task that reports why it cannot start. */
+const STUCK_MS = 30 * SECOND_MS
 
 export type Progress = {
   /** `late` is a failure for lack of progress, and `held` waits for a user. */
@@ -34,38 +31,79 @@ export type Progress = {
   readonly reason: string
   /** The service that the reason is about. */
   readonly service?: Service
+  /** The cluster time at which time alone may change the result. */
+  readonly nextMs?: number
 }
 
 /** `busy` ends by itself. `starting` may never end, so it has a time limit. */
 type Finding = {
   readonly kind: 'done' | 'failed' | 'held' | 'busy' | 'starting'
   readonly text: string
+  readonly nextMs?: number
 }
 
 const DONE: Finding = { kind: 'done', text: '' }
 
-export function judgeProgress(at: Moment, revision: Stack, run: Deployment): Progress {
-  const data = findPreviewData(at.view, revision.name)
+/** `revision` is undefined for a service that was changed alone. */
+export function judgeProgress(
+  at: Moment,
+  revision: Stack | undefined,
+  run: Verification,
+): Progress {
+  const data = revision && findPreviewData(at.view, revision.name)
   if (isDataUnderWay(data)) return { kind: 'busy', reason: 'the preview waits for its data' }
   const services = [...run.specVersions.keys()].flatMap((id) => at.view.services.get(id) ?? [])
   const findings = services.map((service) => {
-    const { kind, text } = isReplaced(revision, service)
+    const isGone = revision ? isReplaced(revision, service) : wasUndone(service, run)
+    const { text, ...found } = isGone
       ? judgeReplaced(at, service, run)
       : judgeCurrent(at, service, run)
-    return { kind, reason: `service ${service.spec?.annotations?.name} ${text}`, service }
+    return { ...found, reason: `service ${service.spec?.annotations?.name} ${text}`, service }
   })
   const [worst] = (['failed', 'busy', 'held', 'starting'] as const).flatMap(
     (kind) => findings.find((each) => each.kind === kind) ?? [],
   )
+  if (worst === undefined) {
+    const nextMs = run.startedClusterMs + SETTLE_MS
+    return {
+      kind: services.length > 0 && at.now < nextMs ? 'starting' : 'done',
+      reason: '',
+      nextMs,
+    }
+  }
+  if (worst.kind !== 'starting') return worst
   const movedMs = services.reduce(
     (ms, each) => Math.max(ms, getMovedMs(at, each), getReleasedMs(at, each)),
     0,
   )
-  const isLate = at.now >= Math.max(run.deployedClusterMs, movedMs, data?.endedMs ?? 0) + START_MS
-  if (worst !== undefined)
-    return worst.kind === 'starting' && isLate ? { ...worst, kind: 'late' } : worst
-  const isEarly = services.length > 0 && at.now < run.deployedClusterMs + SETTLE_MS
-  return { kind: isEarly ? 'starting' : 'done', reason: '' }
+  const lateMs = Math.max(run.startedClusterMs, movedMs, data?.endedMs ?? 0) + START_MS
+  const nextMs = Math.min(lateMs, ...findings.map((each) => each.nextMs ?? Infinity))
+  return at.now >= lateMs ? { ...worst, kind: 'late' } : { ...worst, nextMs }
+}
+
+/** Returns whether an explicit failure action or a failed canary has rolled the service back. */
+export function wasUndone(service: Service, { specVersions }: Verification): boolean {
+  return (
+    service.specVersion > (specVersions.get(service.id) ?? 0) &&
+    isRollback(findCurrentStatus(service))
+  )
+}
+
+/** Returns why a task has not been able to start for too long, or undefined if none is stuck. */
+export function findStuck({ view, now }: Moment, service: Service): string | undefined {
+  const stuck = [...view.tasks.by('service', service.id)].find((task) => {
+    const state = getState(task)
+    // A pending task that is only to be ready waits for the end of the previous one.
+    const isDue = state === 'preparing' || (state === 'pending' && task.desiredState !== 'ready')
+    return (
+      isDue &&
+      isWanted(task.desiredState) &&
+      task.status?.error &&
+      !hasReason(task.status, 'volume-at-work') &&
+      now >= task.createdClusterMs + STUCK_MS
+    )
+  })
+  return stuck?.status?.error
 }
 
 /** Returns whether the service has other tasks than the revision gave it. */
@@ -76,16 +114,16 @@ export function isReplaced({ services }: Stack, service: Service): boolean {
 }
 
 /** The service has rolled itself back, or somebody has updated it since. */
-function judgeReplaced(at: Moment, service: Service, run: Deployment): Finding {
+function judgeReplaced(at: Moment, service: Service, run: Verification): Finding {
   const version = run.specVersions.get(service.id)
   const status = findCurrentStatus(service)
   const hasFailed =
     isRollback(status) &&
     service.history.some(({ number, result }) => number >= (version ?? 0) && result === 'failed')
-  return hasFailed ? newFailure(at, service, run, 'was rolled back') : DONE
+  return hasFailed ? newFailure(at, service, run, 'could not be updated') : DONE
 }
 
-function judgeCurrent(at: Moment, service: Service, run: Deployment): Finding {
+function judgeCurrent(at: Moment, service: Service, run: Verification): Finding {
   const { view, now } = at
   // A deployment only stores a scheduled job. Its last run may be that of an earlier commit.
   if (isScheduled(service)) return DONE
@@ -97,6 +135,7 @@ function judgeCurrent(at: Moment, service: Service, run: Deployment): Finding {
   if (awaitsCheckpoint(service)) return { kind: 'busy', text: 'waits for a checkpoint' }
   if (isWaiting(service)) return { kind: 'starting', text: 'waits for other services' }
   if (service.canary !== undefined) return judgeCanary(service.canary)
+  if (isUnderWay(status)) return { kind: 'busy', text: 'is being updated' }
   const tasks = [...view.tasks.by('service', service.id)]
   const wanted = tasks.filter(({ desiredState }) => isWanted(desiredState))
   const reason = wanted.find((task) => task.status?.error)?.status?.error
@@ -106,32 +145,39 @@ function judgeCurrent(at: Moment, service: Service, run: Deployment): Finding {
   }
   if (isJob(service)) {
     if (hasJobFailed(view, service)) return newFailure(at, service, run, 'has failed')
-    if (judgeService(at, service) === 'succeeded') return DONE
+    if (judgeTasks(at, service) === 'succeeded') return DONE
     const isRunning = tasks.some((task) => getState(task) === 'running')
     return isRunning ? { kind: 'busy', text: 'is running' } : starting
   }
-  if (isUnderWay(status)) return { kind: 'busy', text: 'is being updated' }
   const failures = listFailures(at, service, run).length
   const { steadyMs } = gatherEvidence(view, service)
   if (now >= steadyMs || wanted.length + failures === 0) return DONE
   if (steadyMs < Infinity)
-    return reason ? starting : { kind: 'starting', text: 'has only just started' }
+    return { ...starting, ...(!reason && { text: 'has only just started' }), nextMs: steadyMs }
   const isHopeless = wanted.length === 0 || failures >= FAILURES_MAX * wanted.length
   return isHopeless ? newFailure(at, service, run, 'does not start') : starting
 }
 
-function newFailure(at: Moment, service: Service, run: Deployment, what: string): Finding {
+function newFailure(at: Moment, service: Service, run: Verification, what: string): Finding {
   const last = listFailures(at, service, run).at(-1)?.status?.error
   const cause = last || findCurrentStatus(service)?.message
   return { kind: 'failed', text: cause ? `${what}: ${cause}` : what }
 }
 
 /** Returns the tasks that the deployment created and that have failed, oldest first. */
-export function listFailures({ view }: Moment, { id }: Service, run: Deployment): readonly Task[] {
+export function listFailures(
+  { view }: Moment,
+  { id }: Service,
+  run: Verification,
+): readonly Task[] {
   // The old version still gets new tasks during a canary, and while the service waits for others.
   const version = run.specVersions.get(id) ?? 0
   return [...view.tasks.by('service', id)]
-    .filter((task) => task.createdClusterMs >= run.deployedClusterMs && task.specVersion >= version)
+    .filter((task) =>
+      run.change === 'restore'
+        ? task.endedClusterMs >= run.startedClusterMs
+        : task.createdClusterMs >= run.startedClusterMs && task.specVersion >= version,
+    )
     .filter(isOwnFailure)
     .sort((left, right) => left.endedClusterMs - right.endedClusterMs)
 }

@@ -1,6 +1,6 @@
 /**
  * Judges whether a service's current version works (docs/updates.md). The result comes from the
- * update status and the tasks, so a deployment that goes well needs no further write.
+ * verdict of `verification.ts`, the update status and the tasks.
  *
  * Failures count against a version only during its trial, which ends ten minutes after its tasks
  * were replaced. Later ones probably have another cause, such as a database that is down, and must
@@ -10,6 +10,7 @@
 
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import type { RevisionResult, Service, Task } from '../../../proto/gen/objects.ts'
+import type { Verification } from '../../../proto/gen/verification.ts'
 import { isActive, isWanted } from '../../../proto/task-state.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
@@ -24,6 +25,8 @@ import { getState, isOfOldIteration, wasEnforced } from '../task.ts'
 import { findCurrentStatus, findUpdateConfig, isPaused, isUnderWay } from '../update-status.ts'
 
 const TRIAL_MS = 10 * MINUTE_MS
+/** A failure is fresh for this long. Later, only what still fails counts against the revision. */
+export const FRESH_MS: number = 10 * MINUTE_MS
 
 /** The state of the cluster, and the cluster time. */
 export type Moment = Pick<Round, 'view' | 'now'>
@@ -38,7 +41,30 @@ type Evidence = {
 }
 
 /** Returns the result that the service's current version has at this moment. */
-export function judgeService({ view, now }: Moment, service: Service): RevisionResult {
+export function judgeService(at: Moment, service: Service): RevisionResult {
+  const { verification, specVersion, id } = service
+  const isOfVersion =
+    verification?.change !== 'restore' && verification?.specVersions.get(id) === specVersion
+  return isOfVersion && isStillFailed(at, verification, [service])
+    ? 'failed'
+    : judgeTasks(at, service)
+}
+
+/** Returns whether the verification has failed, and these services have not recovered since. */
+export function isStillFailed(
+  { now }: Moment,
+  verification: Verification | undefined,
+  services: readonly Service[],
+): boolean {
+  return (
+    verification?.state === 'failed' &&
+    (now < verification.endedClusterMs + FRESH_MS ||
+      services.some(({ routeFailure }) => routeFailure !== undefined))
+  )
+}
+
+/** Returns what the update status and the tasks say about the current version. */
+export function judgeTasks({ view, now }: Moment, service: Service): RevisionResult {
   if (isWaiting(service)) return hasFailedUpdate(service) ? 'failed' : 'unfinished'
   if (service.canary !== undefined) return service.canary.failure === '' ? 'unfinished' : 'failed'
   // A deployment only stores a scheduled job. Its runs have results of their own.

@@ -18,7 +18,6 @@ import { newChanges } from '../../../rules/reasons/codes.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { ADMIN } from '../access/access.ts'
-import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { imageOf, isFollowedUpdate } from '../following/tag-failures.ts'
 import { isJob } from '../mode.ts'
 import { hasRoomForHistory } from '../object-size.ts'
@@ -92,8 +91,7 @@ function keepsTarget(at: Moment, before: Service, after: Service): boolean {
  */
 export function withRevision(at: Occasion, after: Service, known?: RevisionResult): Service {
   const before = at.view.services.get(after.id)
-  if (before?.specVersion === after.specVersion || !supportsVersion(at.view, HISTORY_SINCE))
-    return after
+  if (before?.specVersion === after.specVersion) return after
   const isBack = isRollback(findCurrentStatus(after))
   const reason = isBack ? ['rollback'] : []
   if (isFollowedUpdate(after) && imageOf(before?.spec) !== imageOf(after.spec))
@@ -107,10 +105,9 @@ export function withRevision(at: Occasion, after: Service, known?: RevisionResul
     createdMs: at.wallMs,
     author: at.author,
     ...newChanges(changes, isBack ? ['rollback'] : isScaling ? ['only-scaled'] : []),
-    authors: supportsVersion(at.view, SAFE_DEPLOYMENTS_SINCE)
-      ? (at.getAuthors?.(after) ??
-        (before && readSpecAuthors(at.view, before, before.previousSpecVersion)))
-      : undefined,
+    authors:
+      at.getAuthors?.(after) ??
+      (before && readSpecAuthors(at.view, before, before.previousSpecVersion)),
   }
   if (before === undefined)
     return { ...after, history: [entry], trial: { ...emptyTrial, startedClusterMs: at.now } }

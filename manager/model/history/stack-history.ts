@@ -11,8 +11,8 @@ import {
 import { nameKey } from '../../store/schema.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
-import { judgeService, type Moment } from './result.ts'
-import { isStillFailed } from './verification.ts'
+import { isStillFailed, judgeService, type Moment } from './result.ts'
+import { listServices } from './verification.ts'
 
 /** Returns an entry for each stored revision of the stack, newest first. */
 export function listStackHistory(at: Moment, name: string): readonly Revision[] {
@@ -51,14 +51,16 @@ export function findLastGood(history: readonly Revision[]): Revision | undefined
 
 function judgeRevision(at: Moment, stack: Stack): RevisionResult {
   const { services, specVersions, verification } = stack
-  if (isStillFailed(at, stack)) return 'failed'
+  if (isStillFailed(at, verification, listServices(at.view, stack))) return 'failed'
   const results = services.map((spec, index) => {
     const [service] = at.view.services.by('name', nameKey(spec.annotations?.name ?? ''))
     if (service === undefined) return 'unknown'
     if (!replacesTasks({ ...service, spec }, service)) return judgeService(at, service)
     return service.history.find(({ number }) => number === specVersions[index])?.result ?? 'unknown'
   })
-  if (verification?.state === 'open') results.push('unfinished')
+  // A rollback need not finish to prove its specs.
+  if (verification?.state === 'open' && verification.change === 'deployment')
+    results.push('unfinished')
   return (
     (['failed', 'unfinished', 'unknown'] as const).find((each) => results.includes(each)) ??
     'succeeded'

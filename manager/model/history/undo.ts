@@ -1,19 +1,26 @@
-/** Says what an automatic rollback of a failed deployment leaves as it is, for data and logins. */
+/** Says what an automatic rollback restores, and what it leaves as it is for data and logins. */
 
+import { isEqual } from '../../../lib/equal.ts'
 import type { Service, Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { newMessage } from '../../../rules/reasons/codes.ts'
 import { Draft } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
 import { findPoint } from '../checkpoints/points.ts'
 import { listSet } from '../checkpoints/sets.ts'
+import { findTakenPort } from '../claims/ports.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
-import { hasSafeguards } from '../production.ts'
-import { keepLogins } from '../routes/kept-logins.ts'
+import { listMissingReferences } from '../references.ts'
+import { findRouteObstacle } from '../routes/claims.ts'
+import { keepLogins, keepServiceLogins } from '../routes/kept-logins.ts'
 import { listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
+import { rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
-import { isOwnFailure } from './result.ts'
+import { withKeptFence } from '../volumes/kept-fence.ts'
+import { isOwnFailure, type Moment } from './result.ts'
+import { MANAGERS, withRevision } from './service-history.ts'
 
 export type Undo = {
   /** The state in which to roll back. Its target revision has the specs to restore. */
@@ -28,7 +35,13 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   if (target === undefined) return { view, notes: [] }
   const services = listStackServices(view, name)
   const kept = services.filter(
-    (each) => hasSafeguards(view) && each.id !== culpritId && isUpgraded(view, each, target),
+    (each) =>
+      each.id !== culpritId &&
+      isUpgraded(
+        view,
+        each,
+        target.services.find((spec) => nameOf(spec) === nameOf(each.spec)),
+      ),
   )
   const specs = target.services.map(
     (spec) => kept.find((each) => nameOf(each.spec) === nameOf(spec))?.spec ?? spec,
@@ -57,6 +70,52 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   return { view: guarded.view, notes }
 }
 
+/**
+ * Returns the service as it goes back to its previous spec after a failure, or why it cannot. `cause`
+ * ends the message of its update status.
+ */
+export function undoUpdate(
+  { view, now, wallMs }: Moment & { readonly wallMs: number },
+  service: Service,
+  cause: string,
+): Service | string {
+  const obstacle = findRollbackBlocker(view, service)
+  if (obstacle !== undefined) return `the previous spec ${obstacle}`
+  const older = keepServiceLogins(view, service.spec, service.previousSpec)
+  const previousSpec = older && withKeptFence(view, service, older)
+  const rolledBack = rollBack(
+    { ...service, previousSpec },
+    { now, wallMs, ...newMessage(`update rolled back ${cause}`, ['rolled-back']) },
+  )
+  if (rolledBack === undefined) return 'there is no previous spec to roll back to'
+  return withRevision({ view, now, wallMs, author: MANAGERS }, rolledBack, 'failed')
+}
+
+/**
+ * Returns why the service cannot be rolled back to its previous spec, or undefined if it can. For
+ * example, a secret may no longer exist, or another service may have published the same port in the
+ * meantime.
+ */
+function findRollbackBlocker(view: View, service: Service): string | undefined {
+  const { id, spec, previousSpec } = service
+  if (previousSpec === undefined) return undefined
+  // Refuse a rollback that would change neither the tasks nor the published ports. It would only
+  // undo an unrelated change, such as scaling.
+  if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
+    return 'has the same tasks'
+  const missing = (['secret', 'config'] as const).flatMap((kind) =>
+    listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
+  )
+  if (missing.length > 0) return `refers to ${missing.join(', ')}, which no longer exists`
+  const route = findRouteObstacle(view, service)
+  if (route !== undefined) return route
+  const taken = findTakenPort(view, previousSpec.endpoint, id)
+  if (taken === undefined) return undefined
+  const { protocol, publishedPort } = taken.port
+  // Those who read this message may not be allowed to see the other service.
+  return `publishes port ${publishedPort}/${protocol}, which another service now uses`
+}
+
 /** Gives the routes of a revision the logins that the stack's services have gained since. */
 function planKeptLogins(view: View, name: string, number: number): Undo {
   const target = listRevisions(view, name).find(({ revision }) => revision === number)
@@ -70,9 +129,8 @@ function planKeptLogins(view: View, name: string, number: number): Undo {
 }
 
 /** An older version of a database may refuse or damage the files that a newer one has opened. */
-function isUpgraded(view: View, service: Service, target: Stack): boolean {
+export function isUpgraded(view: View, service: Service, former: ServiceSpec | undefined): boolean {
   const container = service.spec?.task?.container
-  const former = target.services.find((spec) => nameOf(spec) === nameOf(service.spec))
   if (container === undefined || former === undefined || isJob(service)) return false
   return (
     former.task?.container?.image !== container.image &&

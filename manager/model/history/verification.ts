@@ -1,7 +1,8 @@
 /**
- * Judges a deployment whose verification is open (docs/failed-deployments.md). It has passed once its
- * services run, and neither their tasks nor the stack's routes have failed for the time of the watch.
- * The result follows from the store alone. `manager/verification` stores it, and rolls back.
+ * Judges a change of a stack or service whose verification is open (docs/failed-deployments.md). It
+ * has passed once its services run, and neither their tasks nor the stack's routes have failed for the
+ * time of the watch. The result follows from the store alone. `manager/verification` stores it, and
+ * rolls back. Commands, histories and notifications read what is stored.
  */
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Node, Service, Stack, Task } from '../../../proto/gen/objects.ts'
@@ -11,21 +12,28 @@ import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
-import { listRevisions } from '../stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../stacks.ts'
 import { isWaiting } from '../start-order.ts'
 import { getState } from '../task.ts'
 import { findCurrentStatus, isUnderWay } from '../update-status.ts'
 import { isNodeUp } from '../volumes/homes.ts'
-import { type Deployment, isReplaced, judgeProgress, listFailures } from './deployment-progress.ts'
-import type { Moment } from './result.ts'
+import {
+  findStuck,
+  isReplaced,
+  judgeProgress,
+  listFailures,
+  wasUndone,
+} from './deployment-progress.ts'
+import { FRESH_MS, type Moment } from './result.ts'
 
 /** A new site may install itself for this long, and a site may wait this long for a host. */
 const PATIENCE_MS = 3 * MINUTE_MS
-/** A failure is fresh for this long. Later, only what still fails counts against the revision. */
-export const FRESH_MS: number = 10 * MINUTE_MS
 /** The errors of visitors are reported for this long after they have ended. */
 const ECHO_MS = 15 * SECOND_MS
 const TASKS_MAX = 3
+
+/** What a verification is stored with: the revision of a stack, or a service that was changed alone. */
+export type Subject = Stack | Service
 
 export type Failure = {
   readonly kind: 'failed'
@@ -39,38 +47,78 @@ export type Failure = {
 export type Judgement =
   | { readonly kind: 'passed' | 'replaced' }
   /** `nextMs` is the cluster time at which time alone may change the result. */
-  | { readonly kind: 'open' | 'held'; readonly reason: string; readonly nextMs?: number }
+  | {
+      readonly kind: 'open' | 'held'
+      readonly reason: string
+      readonly nextMs?: number | undefined
+    }
   | Failure
 
 type Case = Moment & {
   readonly verification: Verification
-  readonly deployment: Deployment
-  /** All services of the revision, and those that the deployment has changed. */
+  /** All services of the stack, and those that have changed. */
   readonly services: readonly Service[]
   readonly changed: readonly Service[]
 }
 
-export function judgeVerification(at: Moment, stack: Stack, verification: Verification): Judgement {
-  const { view, now } = at
-  const { specVersions, startedClusterMs, watchMs } = verification
-  const services = listServices(view, stack)
-  // A rollback would undo what somebody has changed since.
-  const isOvertaken =
-    listRevisions(view, stack.name)[0]?.id !== stack.id ||
-    services.length < stack.services.length ||
-    services.some((each) => isReplaced(stack, each) && each.history[0]?.author !== '')
-  if (isOvertaken) return { kind: 'replaced' }
-  const deployment = { specVersions, deployedClusterMs: startedClusterMs }
-  const changed = services.filter(({ id }) => specVersions.has(id))
-  const given = { ...at, verification, deployment, services, changed }
-  const { kind, reason, service } = judgeProgress(at, stack, deployment)
+export function isStack(subject: Subject): subject is Stack {
+  return 'revision' in subject
+}
+
+export function judgeVerification(
+  at: Moment,
+  subject: Subject,
+  verification: Verification,
+): Judgement {
+  const services = listServices(at.view, subject)
+  if (isOvertaken(at.view, subject, verification)) return { kind: 'replaced' }
+  if (verification.awaitsData) return { kind: 'open', reason: 'the data is being restored' }
+  const changed = services.filter(({ id }) => verification.specVersions.has(id))
+  const given = { ...at, verification, services, changed }
+  const judgement = judge(given, isStack(subject) ? subject : undefined)
+  return verification.isAtomic && judgement.kind === 'open'
+    ? hurry(given, judgement.reason)
+    : judgement
+}
+
+/** Returns whether a rollback would undo what somebody has changed since. */
+function isOvertaken(view: View, subject: Subject, verification: Verification): boolean {
+  if (!isStack(subject))
+    return (
+      (subject.trial?.startedClusterMs ?? 0) > verification.startedClusterMs &&
+      !(wasUndone(subject, verification) && subject.history[0]?.author === '')
+    )
+  const services = listServices(view, subject)
+  return (
+    listRevisions(view, subject.name)[0]?.id !== subject.id ||
+    services.length < subject.services.length ||
+    services.some((each) => isReplaced(subject, each) && each.history[0]?.author !== '')
+  )
+}
+
+/** An atomic deployment also fails at its deadline, and with a task that cannot start. */
+function hurry(given: Case, reason: string): Judgement {
+  const { now, verification, changed } = given
+  for (const service of changed) {
+    const error = findStuck(given, service)
+    if (error) return blame(given, service, `service ${nameOf(service)} does not start: ${error}`)
+  }
+  if (now < (verification.deadlineClusterMs || Infinity))
+    return { kind: 'open', reason, nextMs: now + SECOND_MS }
+  const late = `it was not verified in time${reason && `: ${reason}`}`
+  return { kind: 'failed', reason: late, obstacle: '', culpritId: '', tasks: new Map() }
+}
+
+function judge(given: Case, stack: Stack | undefined): Judgement {
+  const { now, verification, changed } = given
+  const { startedClusterMs, watchMs } = verification
+  const { kind, reason, service, nextMs: dueMs } = judgeProgress(given, stack, verification)
   if (service !== undefined && (kind === 'failed' || kind === 'late'))
     return blame(given, service, reason, kind === 'late' ? findOutage(given) : undefined)
   if (kind === 'held') return { kind, reason }
   const crash = findCrash(given)
   if (crash !== undefined) return crash
-  if (kind === 'busy') return { kind: 'open', reason }
-  if (kind !== 'done') return { kind: 'open', reason, nextMs: now + SECOND_MS }
+  if (kind !== 'done') return { kind: 'open', reason, nextMs: dueMs }
   const upsMs = changed.map((each) => getUpMs(given, each))
   const settledMs = Math.max(startedClusterMs, ...upsMs.filter(Number.isFinite))
   const [worst] = verification.troubles
@@ -78,34 +126,59 @@ export function judgeVerification(at: Moment, stack: Stack, verification: Verifi
     .sort((left, right) => left.endMs - right.endMs)
   if (worst !== undefined)
     return now < worst.endMs
-      ? { kind: 'open', reason: describeTrouble(worst.trouble), nextMs: now + SECOND_MS }
+      ? { kind: 'open', reason: describeTrouble(worst.trouble), nextMs: worst.endMs }
       : blameRoute(given, worst.trouble)
   const nextMs = settledMs + watchMs
   const watching = `watching the new version for ${Math.round(watchMs / SECOND_MS)} s`
   return now < nextMs ? { kind: 'open', reason: watching, nextMs } : { kind: 'passed' }
 }
 
-/** Returns whether the revision's verification has failed, and the stack has not recovered since. */
-export function isStillFailed({ view, now }: Moment, stack: Stack): boolean {
-  const { verification } = stack
-  if (verification?.state !== 'failed') return false
-  return (
-    now < verification.endedClusterMs + FRESH_MS ||
-    listServices(view, stack).some(({ routeFailure }) => routeFailure !== undefined)
-  )
-}
-
-/** Returns whether the leader is about to roll the deployment back. */
+/** Returns whether the leader is about to roll the change back, or to remove the new stack. */
 export function isRollbackDue(verification: Verification): boolean {
   const { state, obstacle, rollbackRevision, isCommit } = verification
   return state === 'failed' && obstacle === '' && rollbackRevision === 0 && !isCommit
 }
 
-/** Returns the services of the revision that still exist. */
-export function listServices(view: View, { services }: Stack): readonly Service[] {
-  return services.flatMap((spec) => [
-    ...view.services.by('name', nameKey(spec.annotations?.name ?? '')),
-  ])
+/** Returns whether the failure of an atomic deployment removes its stack. */
+export function removesStack({ isAtomic, formerRevision }: Verification): boolean {
+  return isAtomic && formerRevision === 0
+}
+
+/** Returns whether the change has its last word: a verdict, and the rollback that a failure needs. */
+export function hasEnded(verification: Verification): boolean {
+  return (
+    verification.state !== 'open' && (!isRollbackDue(verification) || removesStack(verification))
+  )
+}
+
+/** Returns the services whose routes the change can break: those of its stack that still exist. */
+export function listServices(view: View, subject: Subject): readonly Service[] {
+  if (isStack(subject))
+    return subject.services.flatMap((spec) => [
+      ...view.services.by('name', nameKey(spec.annotations?.name ?? '')),
+    ])
+  const stack = findStackName(subject)
+  return stack === undefined ? [subject] : listStackServices(view, stack)
+}
+
+/** Returns the verifications of a service's own changes by their revisions, newest first. */
+export function listOwnVerifications(service: Service): ReadonlyMap<number, Verification> {
+  const { id, verification, history } = service
+  const all = [verification, ...history.map((entry) => entry.verification)].flatMap(
+    (each) => each ?? [],
+  )
+  const byRevision = Map.groupBy(all, ({ specVersions }) => specVersions.get(id) ?? 0)
+  return new Map([...byRevision].flatMap(([number, [last]]) => (last ? [[number, last]] : [])))
+}
+
+/** Returns the verification of the last change that has reached the service, alone or with its stack. */
+export function findLastVerification(view: View, service: Service): Verification | undefined {
+  const { id, verification: own } = service
+  const ofStack = listRevisions(view, findStackName(service) ?? '')
+    .map(({ verification }) => verification)
+    .find((each) => each?.specVersions.has(id))
+  const versionOf = (each: Verification | undefined): number => each?.specVersions.get(id) ?? 0
+  return versionOf(ofStack) > versionOf(own) ? ofStack : own
 }
 
 /**
@@ -113,10 +186,19 @@ export function listServices(view: View, { services }: Stack): readonly Service[
  * the other services have started, or while a host is down. Then it must fail repeatedly.
  */
 function findCrash(given: Case): Failure | undefined {
-  const { view, changed, deployment } = given
+  const { view, changed, verification } = given
   for (const service of changed) {
-    if (isJob(service) || findCurrentStatus(service)?.state !== 'completed') continue
-    const failures = listFailures(given, service, deployment)
+    const status = findCurrentStatus(service)
+    const isReplacing = status === undefined || isUnderWay(status)
+    if (isJob(service) || (isReplacing && verification.change !== 'restore')) continue
+    // The watch may have had no leader that knew of it. A crash long after it has another cause.
+    const endMs =
+      Math.max(status?.convergedClusterMs ?? 0, verification.startedClusterMs) +
+      verification.watchMs +
+      FRESH_MS
+    const failures = listFailures(given, service, verification).filter(
+      ({ endedClusterMs }) => changed.length > 1 || endedClusterMs < endMs,
+    )
     if (failures.length === 0 || findOutage(given) !== undefined) continue
     const others = changed.filter((each) => each !== service)
     const isAlone = others.every(({ id }) =>
@@ -148,7 +230,7 @@ function getUpMs(given: Case, service: Service): number {
   const status = findCurrentStatus(service)
   const isStarting = isWaiting(service) || (isUnderWay(status) && status?.convergedClusterMs === 0)
   if (isStarting) return Infinity
-  const failedMs = listFailures(given, service, given.deployment).at(-1)?.endedClusterMs ?? 0
+  const failedMs = listFailures(given, service, given.verification).at(-1)?.endedClusterMs ?? 0
   const fromMs = Math.max(failedMs, service.trial?.startedClusterMs ?? 0)
   return [...Map.groupBy(tasks, slotKey).values()]
     .map((slot) =>
@@ -175,14 +257,15 @@ function getDeadlineMs(given: Case, trouble: RouteTrouble, settledMs: number): n
 
 /** Returns a node that is not ready, and for lack of which a service of the stack does not run. */
 function findOutage(given: Case): Node | undefined {
-  const { view, services, deployment } = given
+  const { view, services, verification } = given
   for (const service of services) {
     const tasks = [...view.tasks.by('service', service.id)]
     const isServing = tasks.some(
       (task) => isLive(task) && getState(task) === 'running' && isNodeUp(view, task.nodeId),
     )
     // A version that crashes by itself is not excused by a task that was lost long ago.
-    if (isServing || isJob(service) || listFailures(given, service, deployment).length > 0) continue
+    if (isServing || isJob(service) || listFailures(given, service, verification).length > 0)
+      continue
     const lost = tasks.find(
       (task) => task.nodeId !== '' && !isNodeUp(view, task.nodeId) && !isTerminal(getState(task)),
     )
@@ -194,7 +277,7 @@ function findOutage(given: Case): Node | undefined {
 function blame(given: Case, service: Service, reason: string, outage?: Node): Failure {
   const failedBefore = given.verification.failedBeforeIds.includes(service.id)
   const before = failedBefore ? `service ${nameOf(service)} was failing before the deployment` : ''
-  const last = listFailures(given, service, given.deployment).at(-1)
+  const last = listFailures(given, service, given.verification).at(-1)
   // A rejected task has no log.
   const tasks = nameTasks(last !== undefined && getState(last) === 'failed' ? [last] : [])
   const obstacle = describeOutage(outage) || before

@@ -13,7 +13,6 @@ import { emptyRouteVerdict, type RouteVerdict } from '../../../proto/gen/control
 import type { RouteFailure, Service } from '../../../proto/gen/objects.ts'
 import type { RouteProbe } from '../../../proto/gen/verification.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
-import { FAILING_ROUTES_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import type { CheckedCount } from '../../model/routes/route-counts.ts'
 import { listWatchedRoutes } from '../../model/routes/watched-routes.ts'
 import { isolate } from '../../store/runner.ts'
@@ -109,7 +108,7 @@ export class FailureJudge {
           verdicts.push({ ...emptyRouteVerdict, id, version: meta?.version ?? 0, failure })
       })
     }
-    return supportsVersion(view, FAILING_ROUTES_SINCE) ? verdicts : []
+    return verdicts
   }
 
   /** After the end of a failure, only new errors may begin another one, also under a new leader. */

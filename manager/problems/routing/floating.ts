@@ -3,13 +3,8 @@
 import { quote } from '../../../lib/shell/quote.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { RAFT_PORT } from '../../../rules/swarm-ports.ts'
-import { holdsFloating, lacksRelay, listFloatingRouters } from '../../model/routes/floating.ts'
-import {
-  findRouting,
-  getRoutingSpec,
-  isRouter,
-  listRoutedServices,
-} from '../../model/routes/routes.ts'
+import { holdsFloating, listFloatingRouters } from '../../model/routes/floating.ts'
+import { findRouting, getRoutingSpec, listRoutedServices } from '../../model/routes/routes.ts'
 import type { View } from '../../store/view.ts'
 import { formatNodes } from '../broken-links.ts'
 import type { Facts } from '../facts.ts'
@@ -55,24 +50,17 @@ function checkHolders(view: View, address: string, routers: readonly Node[]): re
   const reporting = holders.filter(({ status }) => status?.state === 'ready')
   if (reporting.length > 1) {
     const cause = `${formatNodes(reporting)} do not hear each other`
-    const fix = reporting.some(lacksRelay)
-      ? `run 'tsswarm upgrade' and ${ALLOW_UDP}. Older routers need the IP protocol 112 (VRRP)`
-      : `${ALLOW_UDP}. A router's own firewall must also let the IP protocol 112 (VRRP) out`
+    const fix = `${ALLOW_UDP}. A router's own firewall must also let the IP protocol 112 (VRRP) out`
     return [newProblem('floating', 'problem', `several routers hold ${title}`, cause, fix)]
   }
   if (holders.length === 0 && routers.every(({ status }) => status?.state === 'ready')) {
-    const cause = 'it needs a router that serves, has this version and has an IPv4 address'
+    const cause = 'it needs a router that serves and has an IPv4 address'
     const fix = "see 'tsswarm route ls', and floating.log in the routers' state directories"
     return [newProblem('floating', 'problem', `nobody holds ${title}`, cause, fix)]
   }
   if (routers.length > 1) return []
-  const spec = getRoutingSpec(view)
-  const older = [...view.nodes.list()].filter(
-    (node) => isRouter(spec, node) && node.status?.state === 'ready' && lacksRelay(node),
-  )
-  const fix = older.some((node) => !routers.includes(node))
-    ? "run 'tsswarm upgrade', so that the older routers can take part"
-    : 'start or add a router. Only the eight oldest take part, so remove those that are gone'
+  const fix =
+    'start or add a router. Only the eight oldest take part, so remove those that are gone'
   return [
     newProblem('floating spare', 'warning', `${title} cannot move`, 'one router is left', fix),
   ]

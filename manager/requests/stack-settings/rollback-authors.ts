@@ -6,7 +6,6 @@ import type { WriteRequest } from '../../../proto/gen/control.ts'
 import { emptySpecAuthors, type Service, type SpecAuthors } from '../../../proto/gen/objects.ts'
 import { toClaims } from '../../model/claims/inputs.ts'
 import { CLAIMS } from '../../model/claims/table.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import { judgeService } from '../../model/history/result.ts'
 import { MANAGERS, occasionOf, withRevision } from '../../model/history/service-history.ts'
 import {
@@ -59,7 +58,7 @@ export function recordRevisions(
       ? { ...change, object: withRevision(at, change.object) }
       : change,
   )
-  return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? withStackAuthors(view, recorded) : recorded
+  return withStackAuthors(view, recorded)
 }
 
 /** A revision outlives the histories of its services, so it gets a copy of their authors. */
@@ -105,9 +104,8 @@ export function checkRollback(
   handled: Handled,
   context: HandlerContext,
 ): Handled {
-  const isOfCommit = body.kind === 'stackRollback' && body.stackRollback.commitRunId !== ''
   const restored = listRestored(view, body, context.now)
-  if (context.author === MANAGERS || isOfCommit || restored.size === 0) return handled
+  if (context.author === MANAGERS || restored.size === 0) return handled
   const draft = new Draft(view)
   draft.apply(handled.changes)
   const states = { before: view, after: draft.view, body }

@@ -281,9 +281,7 @@ function exportUpdate(config: Json): Json {
   return compact({
     parallelism: at(config, 'Parallelism'),
     delay: formatDuration(at(config, 'Delay')),
-    // In a file, the default `pause` would turn the rollback of a deployment off.
-    failure_action:
-      at(config, 'FailureAction') === 'pause' ? undefined : at(config, 'FailureAction'),
+    failure_action: at(config, 'FailureAction'),
     monitor: formatDuration(at(config, 'Monitor')),
     max_failure_ratio: at(config, 'MaxFailureRatio'),
     order: at(config, 'Order'),

@@ -20,9 +20,9 @@ function deployUntilRunning(world: BranchWorld): void {
 }
 
 function failRoute(world: BranchWorld, isOld: boolean): void {
-  const revisionId = listRevisions(world.view, STACK)[0]?.id ?? ''
+  const subjectId = listRevisions(world.view, STACK)[0]?.id ?? ''
   const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck', isOld }]
-  const routeVerdict = { ...emptyRouteVerdict, deployment: { revisionId, troubles, pages: [] } }
+  const routeVerdict = { ...emptyRouteVerdict, deployment: { subjectId, troubles, pages: [] } }
   world.send({ kind: 'routeVerdict', routeVerdict })
 }
 

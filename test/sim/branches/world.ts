@@ -219,12 +219,7 @@ export class BranchWorld extends Orchestration {
       }
       case 'report': {
         const body = { kind: 'branchReport', branchReport: effect.report } as const
-        this.#inFlight.push({ body, done: () => follower.written(id, undefined) })
-        return
-      }
-      case 'roll back': {
-        const body = owned({ kind: 'stackRollback', stackRollback: effect.request })
-        this.#inFlight.push({ body, done: (error) => follower.written(id, error) })
+        this.#inFlight.push({ body, done: () => follower.written(id) })
         return
       }
       default:

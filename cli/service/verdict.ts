@@ -1,0 +1,282 @@
+/**
+ * Waits for the managers' verdict on a change of a stack or service, while the progress of its tasks
+ * is shown (docs/failed-deployments.md). The managers decide and roll back. The command only reports.
+ */
+
+import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
+import type { RevisionJson } from '../../rules/api/stacks.ts'
+import type { VerificationJson } from '../../rules/api/verification.ts'
+import type { Invocation } from '../command.ts'
+import { readTaskLines } from '../stack/last-lines.ts'
+import { escapeLine } from '../text/control-characters.ts'
+import {
+  newDisplay,
+  outlastOutage,
+  UNAVAILABLE_MAX_MS,
+  type WaitOptions,
+  waitForService,
+} from './wait.ts'
+
+const POLL_MS = 500
+/** After a service has failed, the command waits this long for the managers to agree. */
+const VERDICT_MS = 10_000
+const LOG_ATTEMPTS = 3
+const ENDS = { passed: 'verified', replaced: 'changed again before it was verified' }
+
+type Context = Pick<Invocation, 'world' | 'client'>
+
+export type Changed = {
+  readonly kind: 'stack' | 'service'
+  readonly name: string
+  /** Absent for the last change that a user has made. */
+  readonly revision?: number
+  /** The newest revision before the request. An ended verification up to it is not the request's. */
+  readonly before?: number | undefined
+}
+
+export type VerdictOptions = {
+  readonly isQuiet: boolean
+  readonly timeoutMs: number
+  /** The managers end an atomic deployment in time, so the command waits for them without a limit. */
+  readonly isAtomic?: boolean
+}
+
+/** Shows the tasks until they run or `signal` aborts. Throws if they do not run. */
+type ShowTasks = (more: {
+  readonly signal: AbortSignal
+  /** Returns whether a service that has converged has only done so with its old version. */
+  readonly isOverruled?: () => Promise<boolean>
+  /** Whether the request has changed nothing. */
+  readonly isRepeated?: boolean
+}) => Promise<{ readonly isInterrupted: boolean }>
+
+type Seen = VerificationJson & Pick<RevisionJson, 'Revision'>
+
+type Wait = Context & {
+  readonly changed: Changed
+  readonly look: () => Promise<Seen | undefined>
+  readonly isQuiet: boolean
+  readonly endMs: number
+}
+
+/** Throws `failed-precondition` if the change fails, or is not verified in time. */
+export async function awaitVerdict(
+  context: Context,
+  changed: Changed,
+  { isQuiet, timeoutMs, isAtomic }: VerdictOptions,
+  showTasks: ShowTasks,
+): Promise<void> {
+  const { world } = context
+  const { kind, name } = changed
+  const look = newLook(context, changed)
+  const wait = {
+    ...context,
+    changed,
+    look,
+    isQuiet,
+    endMs: isAtomic ? Infinity : world.nowMs() + timeoutMs,
+  }
+  const first = await outlastOutage(world, look)
+  // After a rollback, the tasks show the old version's progress.
+  const over = new AbortController()
+  if (first === undefined || (first.State !== 'open' && first.Revision <= (changed.before ?? 0))) {
+    await showTasks({ signal: over.signal, isRepeated: first !== undefined })
+    return
+  }
+  const isOverruled = async (): Promise<boolean> => isUndone(await look().catch(() => undefined))
+  const [shown] = await Promise.allSettled([
+    showTasks({ signal: over.signal, isOverruled }).finally(() => over.abort()),
+    // The wait below meets an error of this one again.
+    poll(wait, over.signal, ({ State }) => State === 'failed').then(
+      (last) => isUndone(last) && over.abort(),
+    ),
+  ])
+  if (shown.status === 'fulfilled' && shown.value.isInterrupted) throw newUnverified(changed)
+  const seen = shown.status === 'rejected' ? messageOf(shown.reason) : undefined
+  const endMs = seen && !isAtomic ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
+  const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen }, (each) => each)
+  if (last === 'interrupted') throw newUnverified(changed)
+  if (last?.State === 'failed') throw await explain(wait, last, seen)
+  const isOpen = last?.State === 'open'
+  if (seen === undefined && !isOpen) return
+  const reason = seen ?? `${kind} ${name} was not verified in time: ${last?.Reason}`
+  const goesOn = isOpen && last.Obstacle === ''
+  const note = goesOn
+    ? '\nthe managers go on watching the deployment, and roll it back if it fails'
+    : ''
+  throw refusal(reason + note, 'failed-precondition')
+}
+
+/** Shows the progress of a service that was changed alone, and waits for the verdict. */
+export function awaitServiceVerdict(
+  { world, client }: Context,
+  { before, ...wait }: WaitOptions & Pick<Changed, 'before'>,
+): Promise<void> {
+  const options = { isQuiet: wait.isQuiet, timeoutMs: Infinity }
+  const changed = { kind: 'service', name: wait.ref, before } as const
+  return awaitVerdict({ world, client }, changed, options, (more) =>
+    waitForService(world, client, { ...wait, ...more }),
+  )
+}
+
+/** Waits for the verdicts that are still open after a restore, whose services run again. */
+export async function awaitRestoreVerdicts(
+  context: Context,
+  subjects: readonly Pick<Changed, 'kind' | 'name'>[],
+  options: VerdictOptions,
+): Promise<void> {
+  // The managers watch all of them at the same time.
+  for (const subject of subjects)
+    await awaitVerdict(context, { ...subject, before: Infinity }, options, async () => ({
+      isInterrupted: false,
+    }))
+}
+
+function isUndone(verification: VerificationJson | undefined): boolean {
+  return verification?.RestoredRevision !== undefined || verification?.RemovesStack === true
+}
+
+/** A script must not go on as if the new version worked. */
+function newUnverified({ kind, name }: Changed): SwarmError {
+  return new SwarmError(
+    'cancelled',
+    `${kind} ${name} is not verified yet: the managers go on watching it, and 'tsswarm ${kind} history ${name}' shows the result`,
+  )
+}
+
+/** Shows what the managers wait for. `pick` chooses the verdict on the change or on its rollback. */
+async function awaitEnd(
+  wait: Wait,
+  pick: (verification: VerificationJson) => VerificationJson['Rollback'],
+): Promise<VerificationJson | 'interrupted' | undefined> {
+  const { world, isQuiet, endMs, changed } = wait
+  const interrupted = new AbortController()
+  const release = world.onInterrupt(() => interrupted.abort())
+  const display = isQuiet ? () => undefined : newDisplay(world)
+  try {
+    const last = await poll(wait, interrupted.signal, (verification) => {
+      const { State, Reason = '' } = pick(verification) ?? {}
+      const text =
+        State === 'passed' || State === 'replaced' ? ENDS[State] : State === 'open' ? Reason : ''
+      if (text !== '')
+        display(new Map([['verdict', `${changed.kind} ${changed.name}: ${escapeLine(text)}`]]))
+      return State !== 'open' || world.nowMs() > endMs
+    })
+    return interrupted.signal.aborted ? 'interrupted' : last
+  } finally {
+    release()
+  }
+}
+
+/** Returns undefined if the signal aborts, or if the revision is gone. */
+async function poll(
+  { world, look }: Wait,
+  signal: AbortSignal,
+  isOver: (verification: VerificationJson) => boolean,
+): Promise<VerificationJson | undefined> {
+  for (let seenMs = world.nowMs(); !signal.aborted; await world.sleep(POLL_MS, signal)) {
+    try {
+      const verification = await look()
+      if (verification === undefined || isOver(verification)) return verification
+      seenMs = world.nowMs()
+    } catch (error) {
+      if (!isCode(error, 'unavailable') || world.nowMs() - seenMs > UNAVAILABLE_MAX_MS) throw error
+    }
+  }
+  return undefined
+}
+
+function newLook(
+  { client }: Context,
+  { kind, name, revision, before = Infinity }: Changed,
+): Wait['look'] {
+  let number = revision
+  let removed: Seen | undefined
+  return async () => {
+    const asked =
+      kind === 'stack'
+        ? client.ask('GET /stacks/:name/history', { name })
+        : client.ask('GET /services/:id/history', { id: name })
+    const history = await asked.catch((error) => {
+      if (isCode(error, 'not-found')) return []
+      throw error
+    })
+    const verified = history.filter(({ Verification }) => Verification !== undefined)
+    number ??= (
+      verified.findLast(({ Revision }) => Revision > before) ??
+      verified.find(
+        ({ Author, Verification }) => Author !== '' || Verification?.Change === 'restore',
+      )
+    )?.Revision
+    const { Revision = 0, Verification } = verified.find((each) => each.Revision === number) ?? {}
+    const found = Verification && { ...Verification, Revision }
+    if (found?.RemovesStack) removed = found
+    return found ?? removed
+  }
+}
+
+/** Returns the error for a failed change, once its rollback has a verdict too. */
+async function explain(
+  wait: Wait,
+  failed: VerificationJson,
+  seen: string | undefined,
+): Promise<SwarmError> {
+  const { kind, name } = wait.changed
+  const { Change = 'deployment', Reason, Notes } = failed
+  const hint = 'if that answer is normal, give the route the option probe=PATH or probe=off'
+  const lines = [
+    `the ${Change} of ${kind} ${name} has failed: ${escapeLine(Reason)}`,
+    ...(seen && !isUndone(failed) ? [seen] : await readLogs(wait, failed)),
+    ...(Reason.includes(': GET /') ? [hint] : []),
+    ...(await describeOutcome(wait, failed)),
+    ...Notes,
+  ]
+  return refusal(lines.join('\n'), 'failed-precondition')
+}
+
+async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<readonly string[]> {
+  const { world, client } = wait
+  const { kind, name, revision = 0 } = wait.changed
+  const { RestoredRevision: restored, RemovesStack, Change, Obstacle } = failed
+  if (RemovesStack) {
+    world.warn(`the deployment failed, so the new stack ${name} is being removed`)
+    // The managers remove only the services, and may have done so by now.
+    const remove = (expected: number) => client.ask('DELETE /stacks/:name', { name, expected })
+    return remove(revision)
+      .catch(() => remove(0))
+      .then(
+        () => ['the previous state was restored'],
+        (error: unknown) => [`its networks, secrets and configs may be left: ${messageOf(error)}`],
+      )
+  }
+  if (restored === undefined && Change !== undefined) return []
+  if (restored === undefined)
+    return [
+      `the managers did not roll the ${kind} back, because ${Obstacle}`,
+      ...(failed.CanGoBack ? [`to go back, run: tsswarm ${kind} rollback ${name}`] : []),
+    ]
+  world.warn(`the deployment failed, so the managers roll ${kind} ${name} back`)
+  const last = await awaitEnd(wait, ({ Rollback }) => Rollback)
+  const { State, Reason = '' } = (last !== 'interrupted' && last?.Rollback) || {}
+  return State === 'failed'
+    ? [`the rollback to revision ${restored} has failed too: ${escapeLine(Reason)}`]
+    : [`revision ${restored} ${State === 'passed' ? 'was' : 'is being'} restored`]
+}
+
+async function readLogs(
+  { world, client }: Context,
+  { Tasks }: VerificationJson,
+): Promise<readonly string[]> {
+  const logs = await Promise.all(
+    Tasks.map(async ({ ID, Service }) => {
+      let lines = await readTaskLines(client, ID)
+      // The task's node is busy with the rollback, and may not have answered in time.
+      for (let attempt = 1; lines.length === 0 && attempt < LOG_ATTEMPTS; attempt++) {
+        await world.sleep(POLL_MS, new AbortController().signal)
+        lines = await readTaskLines(client, ID)
+      }
+      return lines.map((line) => `  ${Service} | ${line}`)
+    }),
+  )
+  return logs.flat()
+}
