@@ -409,7 +409,7 @@ function isMessage(value: unknown): value is Record<string, unknown> {
   )
 }
 
-function frozen(value: unknown): unknown {
+function frozen<T>(value: T): T {
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value
   for (const inner of Object.values(value)) frozen(inner)
   return Object.freeze(value)
