@@ -17,6 +17,6 @@ export const handleProductionUpdate: Handle<ProductionUpdate> = (view, request, 
     { body: { kind: 'update', update } },
     context,
   )
-  const secrets = changes.filter(({ table }) => table !== 'clusters')
-  return { changes: [...secrets, ...scheduled.changes], reply: {} }
+  const others = changes.filter(({ table }) => table !== 'clusters')
+  return { changes: [...others, ...scheduled.changes], reply: {} }
 }

@@ -14,7 +14,6 @@ import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
 import { type ApiServer, newApi } from '../api/server/server.ts'
-import { logReplacedData } from '../api/swarm/replaced-data.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
 import { CoalescedRuns } from '../lib/io/coalesced-runs.ts'
@@ -230,7 +229,6 @@ async function main(config: Config, log: Log): Promise<void> {
   setInterval(tryRefresh, DESCRIBE_MS)
   runtime.networks?.watch(tryRefresh)
   standalone?.watchAttachments(tryRefresh)
-  node.watch((deliveries, view) => logReplacedData(log, deliveries, view))
   watchDisk(config.stateDirectory, tryRefresh)
   watchHeldVersion(tryRefresh)
   watchUpgradePause((returnMs) => node.agent?.pause(returnMs))

@@ -18,7 +18,6 @@ import { isBackupOverdue } from '../manager/model/volumes/backups.ts'
 import { isNodeUp, nameOfNodeId } from '../manager/model/volumes/homes.ts'
 import { hasCompleteMirror } from '../manager/model/volumes/mirror-link.ts'
 import { hasFailedBackup } from '../manager/model/volumes/problems.ts'
-import { findReplacement } from '../manager/model/volumes/replaced-data.ts'
 import type { ListedProblem } from '../manager/problems/problem.ts'
 import type { View } from '../manager/store/view.ts'
 import type { NodeUsage } from '../proto/gen/container-streams.ts'
@@ -312,11 +311,6 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
       'tsswarm_volume_capacity_bytes',
       'Size of the file system of a volume that has its own',
       each(({ usage }) => usage?.capacityBytes || undefined),
-    ),
-    gauge(
-      'tsswarm_volume_data_left_behind',
-      'Whether the tasks were replaced on a node with other data',
-      each((volume) => Number(findReplacement(view, volume, wallMs) !== undefined)),
     ),
     gauge(
       'tsswarm_volume_mirror_in_sync',

@@ -1,5 +1,5 @@
 /** Finds the named volumes that a task mounts, before the task has a node. */
-import { FILES_LABEL, FOLDER_LABEL } from '../lib/docker/labels.ts'
+import { FOLDER_LABEL } from '../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
@@ -131,9 +131,4 @@ export function mayExpandTo(source: string, name: string): boolean {
 export function listVolumePlugins(spec: Task['spec']): readonly string[] {
   const drivers = spec?.container?.mounts.map(({ volumeOptions }) => driverOf(volumeOptions)) ?? []
   return drivers.filter((driver) => driver !== 'local')
-}
-
-/** Returns whether a node must fill a mount of these tasks from their image. Older nodes cannot. */
-export function mountsImageFiles(spec: Task['spec']): boolean {
-  return spec?.container?.mounts.some(({ volumeLabels }) => volumeLabels.has(FILES_LABEL)) ?? false
 }

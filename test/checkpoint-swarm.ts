@@ -1,5 +1,5 @@
 /**
- * A `VolumeSwarm` with the safeguards and the stack `shop`, whose nodes keep checkpoints. The data of
+ * A `VolumeSwarm` with production settings and the stack `shop`, whose nodes keep checkpoints. The data of
  * a volume is one word: the image of the last task that has started on it.
  */
 import { MINUTE_MS } from '../lib/clock.ts'

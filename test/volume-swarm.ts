@@ -7,7 +7,7 @@ import { assert, defined } from '../lib/assert.ts'
 import { handleWrite, newLoops } from '../manager/handlers.ts'
 import { isHolding } from '../manager/model/reservations.ts'
 import { getState } from '../manager/model/task.ts'
-import { findVolume, listTaskVolumes, waitsForHome } from '../manager/model/volumes/homes.ts'
+import { findVolume, hasStrayTasks, listTaskVolumes } from '../manager/model/volumes/homes.ts'
 import { listOrders } from '../manager/model/volumes/orders.ts'
 import type { Handled } from '../manager/store/handler.ts'
 import { emptyCaller, emptyServiceUpdate, type WriteRequest } from '../proto/gen/control.ts'
@@ -141,7 +141,7 @@ export class VolumeSwarm extends Orchestration {
     return handled.at(-1)?.reply ?? {}
   }
 
-  /** States the production settings, with their safeguards. */
+  /** Turns the production settings on, with an address for backups. */
   protect(backupTo = '/b', credentials: Uint8Array = new Uint8Array()): this {
     const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo, credentials }
     this.send({ kind: 'productionUpdate', productionUpdate })
@@ -331,7 +331,7 @@ export class VolumeSwarm extends Orchestration {
     if (homes.some(({ name, isOpen }) => !isOpen && names.includes(name))) return
     for (const volume of listTaskVolumes(this.view, task))
       assert(
-        volume.nodeId === task.nodeId || !waitsForHome(this.view, volume),
+        volume.nodeId === task.nodeId || hasStrayTasks(this.view, volume),
         'a task runs at home',
       )
     if (state !== 'ready') this.report(taskId, 'ready')

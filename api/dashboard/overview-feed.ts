@@ -12,7 +12,6 @@ import {
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
 import { getState } from '../../manager/model/task.ts'
-import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { ListedProblem } from '../../manager/problems/problem.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -201,12 +200,6 @@ export class OverviewFeed {
     if (nodeLabel !== this.#routerLabel) nodes.markAll(view.nodes.list())
     this.#routerLabel = nodeLabel
     if (nodes.stale.size + this.#changedServices.size > 0) volumes.markAll(view.volumes.list())
-    // A task warns of replaced data until its volume changes.
-    for (const id of volumes.stale) {
-      const volume = view.volumes.get(id)
-      if (volume?.outcomes.some(isReplacement))
-        for (const { serviceId } of volume.users) this.#changedServices.add(serviceId)
-    }
     // A node change affects the rows of all services with tasks on that node, because tasks on a
     // down node do not count as running.
     for (const id of nodes.stale)

@@ -7,7 +7,7 @@ import type { CommitState } from '../../proto/gen/branches.ts'
 import type { RunResult } from '../../proto/gen/schedules.ts'
 import type { OperationKind } from '../../proto/gen/volumes.ts'
 
-type DataAction = 'home' | 'diverge' | `${OperationKind}: ${'started' | 'succeeded' | 'failed'}`
+type DataAction = 'home' | `${OperationKind}: ${'started' | 'succeeded' | 'failed'}`
 
 type RunAction = `run: ${'started' | Exclude<RunResult, 'running'>}`
 

@@ -1,6 +1,5 @@
-/** Tests which changes of a volume cause events and a line in the manager's log. */
-import { expect, test, vi } from 'vitest'
-import { silentLog } from '../../lib/log.ts'
+/** Tests which changes of a volume cause events. */
+import { expect, test } from 'vitest'
 import {
   emptyBackupStatus,
   emptyStandby,
@@ -10,8 +9,6 @@ import {
   type SwarmVolume,
   type VolumeOutcome,
 } from '../../proto/gen/volumes.ts'
-import { storeWith } from '../../test/build.ts'
-import { logReplacedData } from '../swarm/replaced-data.ts'
 import { listVolumeEvents } from './volume-events.ts'
 
 const HOMED: SwarmVolume = { ...emptySwarmVolume, id: 'v1', name: 'db', nodeId: 'n1' }
@@ -22,8 +19,6 @@ function ended(part: Partial<VolumeOutcome>, more: Partial<SwarmVolume> = {}): S
   const outcome = { ...emptyVolumeOutcome, id: 'o', fromNodeId: 'n1', toNodeId: 'n2', ...part }
   return { ...HOMED, outcomes: [outcome], ...more }
 }
-
-const REPLACED = ended({ kind: 'adopt', cause: 'lost-home' }, { nodeId: 'n2' })
 
 test.each<[string, SwarmVolume | undefined, SwarmVolume | undefined, readonly string[]]>([
   ['a volume without a home', undefined, { ...HOMED, nodeId: '' }, []],
@@ -95,15 +90,6 @@ test.each<[string, SwarmVolume | undefined, SwarmVolume | undefined, readonly st
     ended({}, { ...BACKUP_FAILED, standbys: [{ ...emptyStandby, snapshot: 's' }] }),
     [],
   ],
-  [
-    'a replacement with other data',
-    HOMED,
-    REPLACED,
-    [
-      expect.stringMatching(/^diverge .* message=data was left behind on h1/),
-      'home name=db node.new=h2 node.old=h1',
-    ],
-  ],
   ['a forgotten volume', HOMED, { ...HOMED, isForgotten: true }, ['home name=db node.old=h1']],
   ['the removal of a forgotten volume', { ...HOMED, isForgotten: true }, undefined, []],
 ])('the events of %s', (_name, was, is, expected) => {
@@ -113,25 +99,4 @@ test.each<[string, SwarmVolume | undefined, SwarmVolume | undefined, readonly st
   )
 
   expect(told).toEqual(expected)
-})
-
-test('a manager logs a replacement with other data once, and logs no move', () => {
-  const error = vi.fn()
-  const steps = [
-    [MOVING, ended({})],
-    [HOMED, REPLACED],
-    [REPLACED, REPLACED],
-  ] as const
-  const events = steps.map(
-    ([before, after]) => ({ table: 'volumes', kind: 'update', id: 'v1', before, after }) as const,
-  )
-  const entry = { kind: 'entry', index: 1, timeMs: 1, wallMs: 1, events } as const
-  logReplacedData({ ...silentLog, error }, [entry], storeWith().view())
-
-  expect(error.mock.calls).toEqual([
-    [
-      expect.objectContaining({ volume: 'db' }),
-      expect.stringMatching(/^data was left behind on n1/),
-    ],
-  ])
 })

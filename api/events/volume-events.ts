@@ -1,8 +1,3 @@
-/**
- * Derives the events of volumes that have a home (docs/events.md). Their type is `data`, because
- * Docker's type `volume` is about the volumes of one node. Copies to standbys cause no event.
- */
-import { describeReplacement, isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { SwarmVolume, VolumeOperation, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { describeLoss } from '../shape/volumes/volume-copies.ts'
 import { type Attributes, listChanged, NO_FACTS, type SwarmEvent } from './event.ts'
@@ -42,7 +37,7 @@ export function listVolumeEvents(
 
 function listEnds(was: SwarmVolume | undefined, is: SwarmVolume, nameOf: NameOf): readonly News[] {
   const ended = is.outcomes.filter(({ id }) => !was?.outcomes.some((old) => old.id === id))
-  if (ended.length > 0) return ended.map((outcome) => describeEnd(is.name, outcome, nameOf))
+  if (ended.length > 0) return ended.map((outcome) => describeEnd(outcome, nameOf))
   // A scheduled backup that cannot begin has no operation.
   const { failedWallMs = 0, error = '' } = is.backups ?? {}
   const isNew = error !== '' && failedWallMs !== was?.backups?.failedWallMs
@@ -58,12 +53,10 @@ function describeStart(
   return { operation: id, cause, from: nameOf(volume.nodeId), to }
 }
 
-function describeEnd(name: string, outcome: VolumeOutcome, nameOf: NameOf): News {
+function describeEnd(outcome: VolumeOutcome, nameOf: NameOf): News {
   const { id, kind, cause, error, snapshot, bytes, ageMs, stoppedForMs } = outcome
   const [from = '', to = ''] = [outcome.fromNodeId, outcome.toNodeId].map(nameOf)
   const facts = { operation: id, cause, from, to: kind === 'backup' ? '' : to }
-  if (isReplacement(outcome))
-    return ['diverge', { ...facts, message: describeReplacement(name, from, to) }]
   if (error !== '') return [`${kind}: failed`, { ...facts, error }]
   const figures = Object.entries({ bytes, ageMs, stoppedForMs }).filter(([, value]) => value > 0)
   const texts = Object.fromEntries(figures.map(([key, value]) => [key, String(value)]))

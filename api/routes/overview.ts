@@ -62,11 +62,7 @@ async function* streamLines(
       const view = latest ?? first
       const startMs = performance.now()
       feed.noteProblems(backend.listProblems(caller))
-      const line = feed.take(
-        { view, explain: newTaskErrors(view, wallMs()) },
-        backend.local(),
-        wallMs(),
-      )
+      const line = feed.take({ view, explain: newTaskErrors(view) }, backend.local(), wallMs())
       const pauseMs = (performance.now() - startMs) * PAUSE_FACTOR
       if (line !== undefined) yield Buffer.from(line)
       if (!follow) return

@@ -118,7 +118,7 @@ export function describeData(
       ...disk.Warnings,
       // Only a plan knows the nodes of all new tasks.
       ...(views.before ? [] : listMemoryWarnings(views.later, services)),
-      ...listMountWarnings(views.later, services, pathsOf, view),
+      ...listMountWarnings(views.later, services, pathsOf),
     ],
     Notes: [
       ...Notes,

@@ -4,6 +4,7 @@
  */
 import { formatBytes } from '../../lib/amount.ts'
 import { findVolume, listMounted, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
+import { lacksMirror } from '../../manager/model/volumes/protection.ts'
 import { getAskedBytes, getGrowingBytes, getRoomOf } from '../../manager/model/volumes/size.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -90,15 +91,14 @@ function listCopies(
   return nodeIds.map((id) => ({ nodeId: id, bytes }))
 }
 
-function getNeededBytes({ declared, production }: SwarmVolume): number {
-  return declared?.sizeBytes || (production?.sizeBytes ?? 0)
+function getNeededBytes({ stated, production }: SwarmVolume): number {
+  return stated?.sizeBytes || (production?.sizeBytes ?? 0)
 }
 
 /** Returns whether the production settings have found no two nodes with room for the volume. */
 function lacksRoom(view: View, volume: SwarmVolume): boolean {
-  const { nodeId, settings, production } = volume
-  if (production === undefined || production.chosen.includes('mirrors')) return false
-  if (settings?.mirrors || settings?.standbys) return false
+  const { nodeId, settings } = volume
+  if (!lacksMirror(volume) || settings?.standbys) return false
   const nodes = [...view.nodes.list()]
   const roomy = nodes.filter((node) => getRoomOf(node) >= getNeededBytes(volume))
   const isHomeFull = getRoomOf(view.nodes.get(nodeId)) < getNeededBytes(volume)

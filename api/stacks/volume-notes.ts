@@ -10,7 +10,6 @@ import {
   listUserServices,
   mounterOf,
   nameOfNodeId,
-  waitsForHome,
 } from '../../manager/model/volumes/homes.ts'
 import { isShared } from '../../manager/model/volumes/placement.ts'
 import { findSharedWriters } from '../../manager/model/volumes/shared-writers.ts'
@@ -60,7 +59,6 @@ function describeVolume(views: Views, name: string, uses: readonly Use[]): reado
       describeHome(views, volume),
       ...describeRemoved(views.before ?? views.now, name),
       ...describeOthers(later, volume),
-      ...describeWait(later, volume),
     ]
   const perNode = (reason: string): readonly Note[] => [
     { text: `volume ${name} is separate on each node, because ${reason}` },
@@ -108,8 +106,7 @@ function describeHome({ now, later }: Views, volume: SwarmVolume): Note {
   if (picky === undefined) {
     const apart = group.find((each) => each.nodeId !== '' && each.nodeId !== nodeId)
     if (target !== '') return { text: moves }
-    if (apart === undefined || !waitsForHome(later, volume))
-      return { text: `volume ${name} lives on ${home}` }
+    if (apart === undefined) return { text: `volume ${name} lives on ${home}` }
     const names = [name, apart.name].sort().join(' and ')
     return { text: `volumes ${names} live on different nodes, so one will move to the other` }
   }
@@ -148,13 +145,6 @@ function describeWriters(view: View, name: string): readonly Note[] {
   const volume = findVolume(view, name)
   const found = volume && findSharedWriters(view, volume)
   return found ? [{ text: `${found.cause}: ${found.fix}`, isWarning: true }] : []
-}
-
-function describeWait(view: View, volume: SwarmVolume): readonly Note[] {
-  if (waitsForHome(view, volume) || view.nodes.size === 1) return []
-  const text =
-    'if the home of a volume is lost, its tasks start elsewhere without the data: make them wait with "tsswarm swarm update --wait-for-volumes"'
-  return [{ text }]
 }
 
 /** The expanded name of a volume that depends on the node or the task is only a sample. */

@@ -44,7 +44,6 @@ export function formatDetails(volume: VolumeStatus, nowMs: number): string {
     items.map((item) => ['', describe(item)])
   const problems = volume.Problems
   const failures = volume.Failures.filter((failure) => !failure.IsInProblems)
-  const isLoose = home !== undefined && !volume.WaitsForHome
   return formatLines([
     ['Name', volume.Name],
     ['State', volume.State],
@@ -56,12 +55,6 @@ export function formatDetails(volume: VolumeStatus, nowMs: number): string {
     ['Users', volume.Users.map(describeUser).join(', ') || 'none'],
     ['Moves with', volume.Group.join(', ')],
     ['Operation', describeOperation(volume)],
-    [
-      'Warning',
-      isLoose
-        ? "tasks do not wait for a lost home: run 'tsswarm swarm update --wait-for-volumes'"
-        : '',
-    ],
     ['Outlook', listOutlookLines(volume)],
     ['Problems', problems.map(toProblemLine)],
     ['Failures', failures.map((failure) => ['', describeFailure(failure)])],

@@ -40,9 +40,13 @@ export async function changeSettings(given: Invocation): Promise<void> {
   const { volume, settings } = await retryOnConflict(async () => {
     const volume = await findVolume(client, name)
     const settings = editSettings(volume?.Settings ?? {}, flags)
-    await refuseEarlyEnd(given, name, volume?.Settings ?? {})
+    // Backups that the volume does not have yet can end only by name.
+    const body =
+      flags.has('no-backup') && !volume?.Settings.Backup
+        ? { ...settings, NoBackup: true }
+        : settings
     const version = volume?.Version.Index ?? 0
-    await sendChange(given, 'POST /volumes/:name/set', { name, version, body: settings })
+    await sendChange(given, 'POST /volumes/:name/set', { name, version, body })
     return { volume, settings }
   })
   if (volume === undefined)
@@ -61,22 +65,6 @@ export async function changeSettings(given: Invocation): Promise<void> {
       `Volume ${name} is protected once 'tsswarm volume status ${name}' shows its mirror in sync.`,
     )
   world.print(flags.has('json') ? JSON.stringify({ Name: name, Settings: settings }) : name)
-}
-
-/** Production settings see only that protection has ended, so they would still add what is not there. */
-async function refuseEarlyEnd(
-  { flags, client }: Invocation,
-  name: string,
-  { Mirrors, Standbys, Backup }: VolumeSettingsJson,
-): Promise<void> {
-  const endsMirror = readFlag(flags, 'mirrors', parseCount) === 0 && !Mirrors && !Standbys
-  if (!endsMirror && !(flags.has('no-backup') && Backup === undefined)) return
-  // A released daemon lacks the operation, and a token may lack the right.
-  const production = await client.ask('GET /production', {}).catch(() => undefined)
-  if (production?.Enabled && !(endsMirror && flags.isGiven('standbys')))
-    throw usageError(
-      `volume ${name} has no ${endsMirror ? 'mirror' : 'backups'} to end. To keep the production settings from adding that, write "${endsMirror ? 'mirrors: 0' : 'backup: false'}" in its x-tsswarm`,
-    )
 }
 
 function describeDeclarer(volume: VolumeStatus): string {

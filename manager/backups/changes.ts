@@ -8,7 +8,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { Meta } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { getBackupSchedule, getRetryWallMs } from '../model/backup-schedule.ts'
-import { isProduction } from '../model/production.ts'
+import { hasBackupAddress } from '../model/production.ts'
 import { findPreview, hasPreview, isPreviewVolume } from '../model/stack-settings/previews.ts'
 import { getKnownWallMs, isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
@@ -96,7 +96,7 @@ function describe<K extends TableName>(view: View, table: K): readonly string[] 
 export function mayFollowChange(view: View, wallMs: number): boolean {
   const schedule = getBackupSchedule(view)
   const { scheduledWallMs, succeeded, failed } = schedule
-  if (!isProduction(view) || scheduledWallMs === 0 || succeeded === undefined) return false
+  if (!hasBackupAddress(view) || scheduledWallMs === 0 || succeeded === undefined) return false
   if (failed !== undefined) return wallMs >= getRetryWallMs(schedule)
   const tookMs = succeeded.endedWallMs - succeeded.startedWallMs
   const pauseMs = Math.min(Math.max(PAUSE_MIN_MS, PAUSE_RATIO * tookMs), 6 * WAIT_MAX_MS)
@@ -127,7 +127,7 @@ export class ChangeWatch {
 
   /** Returns whether a change has waited for long enough. */
   isDue(view: View, wallMs: number): boolean {
-    if (Math.abs(wallMs - this.#seen.wallMs) < QUIET_MS || !isProduction(view)) return false
+    if (Math.abs(wallMs - this.#seen.wallMs) < QUIET_MS || !hasBackupAddress(view)) return false
     const fingerprint = getFingerprint(view)
     const isQuiet = fingerprint === this.#seen.fingerprint && !awaitsVolume(view)
     const { succeeded } = getBackupSchedule(view)

@@ -24,7 +24,7 @@ import {
   toScheduled,
 } from '../model/backup-schedule.ts'
 import { withRestoredMark } from '../model/notify/swarm-name.ts'
-import { isProduction } from '../model/production.ts'
+import { hasBackupAddress } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { findMissingSecret, isCreating, isFirstBackupDue } from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -158,7 +158,7 @@ function begin(
   const schedule = getBackupSchedule(view)
   const { run = { ...emptyBackupRun, id: newId(random) }, settings } = schedule
   const repository = settings?.destination?.repository ?? ''
-  const fingerprint = isProduction(view) ? getFingerprint(view) : ''
+  const fingerprint = hasBackupAddress(view) ? getFingerprint(view) : ''
   const begun = { ...run, nodeId, runnerId, repository, startedWallMs: wallMs, fingerprint }
   return { ...schedule, run: begun }
 }

@@ -57,7 +57,9 @@ export function withCheckpoints(
   const reached = new Map(
     renewed.flatMap((each) => listReachable(draft.view, each)).map((each) => [each.id, each]),
   )
-  const volumes = [...reached.values()].filter(({ nodeId, production }) => nodeId && production)
+  const volumes = [...reached.values()].filter(
+    (each) => each.nodeId && (each.production || getMethod(view, each) !== 'none'),
+  )
   const isOfSeries = (volume: SwarmVolume): boolean =>
     body?.kind !== 'stackDeploy' && context.wallMs - stateOf(volume).deployedWallMs < SERIES_MS
   const isNew = cause === 'deployment' && !volumes.every(isOfSeries)

@@ -113,7 +113,7 @@ export function planRestore(
   const node = chooseRestoreNode(view, volume, listRestoreNodes(view, volume, volume))
   if (typeof node === 'string') return node
   const consent = { isAutomatic: false, allowsForeign: false, allowsLive: false }
-  const terms = planRestoreTerms(view, volume, node.id, consent)
+  const terms = planRestoreTerms(view, volume, consent)
   const backup = { ...emptyBackupSettings, destination }
   const restore = { backup, sourceName: volume.name, snapshot: backupId, terms }
   return { kind: 'restore', cause: 'request', nodeId: node.id, ...restore }

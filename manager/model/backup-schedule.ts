@@ -10,7 +10,7 @@ import { hasReason } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
 import { CLAIMS } from './claims/table.ts'
-import { isProduction } from './production.ts'
+import { hasBackupAddress } from './production.ts'
 import {
   findAttemptWallMs,
   findDueWallMs,
@@ -110,7 +110,8 @@ export function findNextBackupWallMs(view: View): number | undefined {
   const schedule = getBackupSchedule(view)
   const { scheduledWallMs, succeeded, failed } = schedule
   const attemptWallMs = findScheduledWallMs(schedule)
-  if (!isProduction(view) || scheduledWallMs === 0 || !succeeded || !failed) return attemptWallMs
+  if (!hasBackupAddress(view) || scheduledWallMs === 0 || !succeeded || !failed)
+    return attemptWallMs
   if (failed.fingerprint === succeeded.fingerprint) return attemptWallMs
   return Math.min(attemptWallMs ?? Infinity, getRetryWallMs(schedule))
 }

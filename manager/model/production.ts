@@ -1,6 +1,6 @@
 /**
  * Reads the production settings of the swarm (docs/production.md). `volumes/protection.ts` applies
- * them to volumes, and `update-status.ts` to updates.
+ * them to volumes.
  */
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { emptyProduction, type Production } from '../../proto/gen/production.ts'
@@ -20,6 +20,7 @@ export function getProduction(view: Pick<View, 'clusters'>): Production {
   return cluster?.production ?? emptyProduction
 }
 
+/** Returns whether volumes get what costs speed or room: a second copy, checkpoints and growth. */
 export function isProduction(view: Pick<View, 'clusters'>): boolean {
   return getProduction(view).isOn
 }
@@ -30,6 +31,11 @@ export function isProduction(view: Pick<View, 'clusters'>): boolean {
  */
 export function hasSafeguards(_view: Pick<View, 'clusters'>): boolean {
   return true
+}
+
+/** Returns whether the swarm has an address for backups. */
+export function hasBackupAddress(view: Pick<View, 'clusters'>): boolean {
+  return getProduction(view).backupTo !== ''
 }
 
 /**

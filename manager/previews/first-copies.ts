@@ -59,7 +59,8 @@ function newSealedVolume(
   ])
   const previewCopy = { dataId, source, labels, isReleased: false }
   // The declared settings apply after the cleaning, because they could ask for backups.
-  return { ...volume, previewCopy, needsRestore: true, settings: undefined, declared: undefined }
+  const unset = { settings: undefined, declared: undefined, stated: undefined }
+  return { ...volume, ...unset, previewCopy, needsRestore: true }
 }
 
 function planCopy(view: View, copy: DataCopy, atWallMs: number): Plan | string {
@@ -74,8 +75,7 @@ function planCopy(view: View, copy: DataCopy, atWallMs: number): Plan | string {
   const destination = source?.settings?.backup?.destination
   if (destination === undefined) return `volume ${sourceName} no longer has backups`
   const consent = { isAutomatic: false, allowsForeign: false, allowsLive: false }
-  const terms = planRestoreTerms(view, source, nodeId, consent) ?? 'its node must be upgraded'
-  if (typeof terms === 'string') return terms
+  const terms = planRestoreTerms(view, source, consent)
   return {
     kind: 'restore',
     cause: 'request',

@@ -358,7 +358,7 @@ test('a caller who may not read nodes does not take the home for removed', () =>
 describe('a task that runs with other data', () => {
   const errorOf = (scene: Scene): string | undefined => {
     const view = viewOf(scene)
-    return [...view.tasks.list()].map(newTaskErrors(view, NOW_MS))[0]?.status?.error
+    return [...view.tasks.list()].map(newTaskErrors(view))[0]?.status?.error
   }
 
   test('says so in its error', () => {

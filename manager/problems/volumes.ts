@@ -6,7 +6,7 @@
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
 import { listStackServices } from '../model/stacks.ts'
-import { isClosed, isShuttingDown, waitsForHome } from '../model/volumes/homes.ts'
+import { isClosed, isShuttingDown } from '../model/volumes/homes.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import {
   findExternalProblem,
@@ -21,7 +21,6 @@ import {
   keyOfNode,
   type Problem,
   type Subject,
-  SWARM,
   splitMessage,
   subjectOfService,
   WARNING_DELAY_MS,
@@ -87,7 +86,7 @@ export function checkVolumes({ view, wallMs, suspects }: Facts): VolumeProblems 
       const key = add(`external ${service.id}`, subjectOfService(service), found)
       waits.set(service.id, { text: 'it waits for an external volume', key })
     }
-  return { problems: [...problems.values(), ...recommendWaiting(view, volumes)], waits }
+  return { problems: [...problems.values()], waits }
 }
 
 function describeTopic(
@@ -111,26 +110,4 @@ function describeTopic(
   if (topic === 'home') return { follows: [keyOfNode(nodeId), ...listLosingPreviews(view, name)] }
   const isOfHome = ['hindrance', 'paused', 'automatic', 'overdue-backup'].includes(topic)
   return isOfHome ? { follows: [keyOfNode(nodeId)] } : {}
-}
-
-/** An operator who has turned waiting off has made a choice, and is not asked again. */
-function recommendWaiting(view: View, volumes: readonly SwarmVolume[]): readonly Problem[] {
-  const [cluster] = view.clusters.list()
-  const exposed = volumes.filter(
-    (volume) => volume.nodeId !== '' && volume.users.length > 0 && !waitsForHome(view, volume),
-  )
-  const [first, ...others] = exposed
-  if (cluster?.spec?.waitsForVolumes !== undefined || first === undefined) return []
-  const more = others.length === 0 ? '' : ` and ${others.length} more`
-  return [
-    {
-      key: 'wait-for-volumes',
-      check: 'volumes',
-      severity: 'warning',
-      subject: SWARM,
-      title: `if a node is lost, this upgraded swarm starts its tasks on other nodes without their data (volume ${first.name}${more})`,
-      cause: '',
-      fix: "make them wait for their data: 'tsswarm swarm update --wait-for-volumes'",
-    },
-  ]
 }

@@ -103,12 +103,11 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
   checkClusterSpec(request.spec)
   checkHeartbeatPeriod(view, Math.min(request.spec.heartbeatPeriodMs, HEARTBEAT_MAX_MS))
   const roles = { worker: request.rotateWorkerToken, manager: request.rotateManagerToken }
-  // The store never holds `false`, because an older manager would drop the field.
-  const waits = request.spec.waitsForVolumes ?? cluster.spec?.waitsForVolumes
+  const waitsForVolumes = request.spec.waitsForVolumes ?? cluster.spec?.waitsForVolumes
   const encryptsNetworks = nextEncryption(view, cluster, request.spec)
   const object: Cluster = {
     ...cluster,
-    spec: { ...request.spec, waitsForVolumes: waits || undefined, encryptsNetworks },
+    spec: { ...request.spec, waitsForVolumes, encryptsNetworks },
     rootCa: rotateTokens(planRotation(cluster, request), roles, random),
     unlockKey: nextUnlockKey(cluster, request, random),
   }
@@ -168,6 +167,10 @@ function checkClusterSpec(spec: ClusterSpec): void {
   if (spec.annotations?.name !== CLUSTER_NAME)
     throw refusal(`Name: modification of cluster name "${CLUSTER_NAME}" is not allowed`)
   checkAnnotations(spec.annotations)
+  if (spec.waitsForVolumes === false)
+    throw refusal(
+      "WaitForVolumes cannot be false, because a task would start without its data: for a cache, run 'tsswarm volume update NAME --per-node'",
+    )
   const name = spec.annotations.labels.get(SWARM_NAME_LABEL)
   if (name !== undefined && !isSwarmName(name))
     throw refusal(

@@ -108,16 +108,18 @@ export function keepProtection(
   return spec
 }
 
-/** A declaration may leave out only what the production settings give. */
+/** A declaration may leave out only what the swarm gives. */
 function checkComplete(view: View, spec: ServiceSpec): void {
   const { isOn, backupTo } = getProduction(view)
   for (const { source, settings } of spec.volumes)
     withErrorContext(`volume ${source}`, () => {
-      if (settings?.backup && !settings.backup.destination && (!isOn || backupTo === ''))
+      const lacksPlace = settings?.backup !== undefined && !settings.backup.destination
+      if (lacksPlace && backupTo === '')
         throw refusal(
-          'its backups have no repository: add "to" and "password_secret", or give the swarm one with \'tsswarm swarm update --production --backup-to REPOSITORY\'',
+          'its backups have no repository: add "to" and "password_secret", or give the swarm one with \'tsswarm swarm update --backup-to REPOSITORY\'',
         )
-      if (settings !== undefined && !isOn) checkVolumeSettings(settings)
+      if (settings !== undefined && !isOn)
+        checkVolumeSettings(lacksPlace ? { ...settings, backup: undefined } : settings)
     })
 }
 

@@ -11,7 +11,7 @@ import { emptyMirrorLink } from '../../proto/gen/volumes.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import { getFenceMs, getStopGraceMs, isFenced } from '../model/disconnect.ts'
 import { nameOfNode } from '../model/node.ts'
-import { isInDoubt, isUpToDate } from '../model/volumes/copies.ts'
+import { isInDoubt } from '../model/volumes/copies.ts'
 import { isHomeLost } from '../model/volumes/homes.ts'
 import { findWritingMs, getLossMs, listUnended } from '../model/volumes/loss.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
@@ -32,8 +32,7 @@ const LAST_WRITES_MS = MINUTE_MS
 
 /** Passes `max-loss` on to the home. A lost home keeps the fence that it was given last. */
 export const orderMaxLoss: Step = ({ view, now }, volume) => {
-  const maxLossMs = volume.settings?.maxLossMs ?? 0
-  const orderedMaxLossMs = maxLossMs > 0 && isUpToDate(view, volume.nodeId) ? maxLossMs : 0
+  const orderedMaxLossMs = volume.settings?.maxLossMs ?? 0
   if (orderedMaxLossMs === volume.orderedMaxLossMs || isHomeLost(view, volume)) return {}
   return { volumes: [{ ...volume, orderedMaxLossMs, orderedMaxLossSinceMs: now }] }
 }

@@ -6,7 +6,6 @@
 import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyVolumeReport, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { hasReason, newError } from '../../rules/reasons/codes.ts'
-import { isUpToDate } from '../model/volumes/copies.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { keepsQuorumWithout, listHomeGroup } from '../model/volumes/promotion.ts'
 import { awaitsMirror } from './kinds/move.ts'
@@ -51,8 +50,7 @@ function planHandover(
   group: readonly SwarmVolume[],
 ): MovePlan | undefined {
   // Without a quorum, nothing would start the tasks at the new home or keep them running.
-  if (users.length === 0 || !isUpToDate(view, nodeId) || !keepsQuorumWithout(view, nodeId))
-    return undefined
+  if (users.length === 0 || !keepsQuorumWithout(view, nodeId)) return undefined
   const failed = outcomes.filter(
     ({ cause, error, endedMs, fromNodeId }) =>
       cause === 'shutdown' && error !== '' && fromNodeId === nodeId && now < endedMs + ATTEMPTS_MS,

@@ -18,7 +18,7 @@ import { nameOfNode } from '../model/node.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
 import { findNodeVolume, findVolume, listGroup } from '../model/volumes/homes.ts'
 import { listOtherServices } from '../model/volumes/moved-folders.ts'
-import { protect } from '../model/volumes/protection.ts'
+import { deriveSettings } from '../model/volumes/protection.ts'
 import { getRoomOf } from '../model/volumes/size.ts'
 import {
   countTasks,
@@ -97,7 +97,7 @@ function withForm(view: View, volume: SwarmVolume, node: Node, usedBytes: number
   if (volume.nodeId !== '') return volume
   const usage = { ...emptyVolumeUsage, usedBytes }
   const expected = { ...volume, nodeId: node.id, needsRestore: false, usage }
-  const { settings, production } = protect(view, expected, true)
+  const { settings, production } = deriveSettings(view, expected, true)
   return { ...volume, settings, production, usage }
 }
 

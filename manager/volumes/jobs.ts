@@ -28,7 +28,6 @@ import {
   hasLastSnapshot,
   isDiscarded,
   isInDoubt,
-  isUpToDate,
   listDoomedCopies,
 } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
@@ -298,7 +297,7 @@ export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): S
     jobs: stored.jobs.filter(({ id }) => id !== job.id),
     failures: stored.failures.filter((each) => each !== last),
     stamp:
-      report.stampWallMs > getStampWallMs(stored) && isUpToDate(round.view, stored.nodeId)
+      report.stampWallMs > getStampWallMs(stored)
         ? { epoch: stored.epoch, wallMs: report.stampWallMs }
         : stored.stamp,
   }

@@ -10,11 +10,11 @@ import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import {
+  hasStrayTasks,
   isNodeUp,
   listGroup,
   listUserServices,
   needsConversion,
-  waitsForHome,
 } from '../model/volumes/homes.ts'
 import { hasCompleteMirror, switchesSides } from '../model/volumes/mirror-link.ts'
 import { listHomeGroup } from '../model/volumes/promotion.ts'
@@ -159,8 +159,8 @@ function findCause(
   if (services.length > 0 && home.spec?.availability === 'drain') return 'drain'
   if (services.some((service) => !matchesPlacement(service, home))) return 'placement'
   if (volume === undefined) return undefined
-  if (waitsForHome(view, volume) && group.some(({ nodeId }) => nodeId !== home.id))
-    return 'placement'
+  const isApart = group.some(({ nodeId }) => nodeId !== home.id)
+  if (isApart && !group.some((each) => hasStrayTasks(view, each))) return 'placement'
   return needsConversion(volume) ? 'snapshots' : undefined
 }
 

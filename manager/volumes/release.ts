@@ -9,16 +9,16 @@ import type { View } from '../store/view.ts'
 /**
  * Returns the request that must succeed first, if the node is the home. Throws if the node's volume
  * is a former copy that is about to be set aside. After a `remove` request, the node must leave the
- * files alone, and `canKeep` says whether it knows that.
+ * files alone.
  */
 export function planRelease(
   view: View,
   nodeId: string,
   name: string,
-  canKeep = false,
+  _canKeep = true,
 ): VolumeChange | undefined {
   const volume = findVolume(view, name)
-  if (canKeep && volume !== undefined && isKeptOn(view, volume, nodeId))
+  if (volume !== undefined && isKeptOn(view, volume, nodeId))
     return { name, action: { kind: 'remove', remove: { nodeId } }, version: undefined }
   if (volume?.nodeId === nodeId)
     return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }

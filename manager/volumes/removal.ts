@@ -23,7 +23,7 @@ const KEEP_MS = 7 * DAY_MS
 
 /** Returns the volume without its home. Throws in the same cases as `forgetVolume`. */
 export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
-  const { id, meta, name, labels, settings, declared, production, nodeId, epoch } = volume
+  const { id, meta, name, labels, settings, declared, stated, production, nodeId, epoch } = volume
   const { backups = emptyBackupStatus } = volume
   const isEarlier = (copy: KeptCopy): boolean => copy.removedUntilMs !== undefined
   const own = { ...volume, copies: volume.copies.filter((copy) => !isEarlier(copy)) }
@@ -44,6 +44,8 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     labels,
     settings,
     declared,
+    stated,
+    withheld: volume.withheld,
     production,
     imported: volume.imported,
     checkpoints: volume.checkpoints,
@@ -70,6 +72,8 @@ export function withLabels(
     labels,
     settings: undefined,
     declared: undefined,
+    stated: undefined,
+    withheld: [],
     production: undefined,
     imported: undefined,
     backups: { ...emptyBackupStatus, series: volume.backups?.series ?? 0 },

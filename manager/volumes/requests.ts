@@ -60,6 +60,7 @@ import { isOfPlugin, UNDER_WAY } from '../model/volumes/placement.ts'
 import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 import { getGrowingBytes } from '../model/volumes/size.ts'
+import { withRequested } from '../model/volumes/stated-settings.ts'
 import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
@@ -174,7 +175,7 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
     refuseIf(
       `max-loss needs a fence, or two tasks could write at once: first run 'tsswarm service update --disconnect-stop-after 10s ${unfenced}'`,
     )
-  return { ...volume, settings }
+  return withRequested(volume, settings)
 }
 
 function warnOfSize(
@@ -323,7 +324,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   const target = chooseRestoreNode(view, volume, nodes)
   if (typeof target === 'string')
     throw refusal(`volume ${volume.name} cannot be restored: ${target}`, 'failed-precondition')
-  const terms = planRestoreTerms(view, source, target.id, {
+  const terms = planRestoreTerms(view, source, {
     isAutomatic: false,
     untilWallMs,
     allowsForeign: request.destination !== undefined || !source?.nodeId,

@@ -67,7 +67,7 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
     findMissingSecret(view, listSecretNames(destination)) ?? chooseRestoreNode(view, volume, nodes)
   if (typeof target === 'string') return target
   const consent = { isAutomatic: true, allowsForeign: false, allowsLive: false }
-  const terms = planRestoreTerms(view, volume, target.id, consent)
+  const terms = planRestoreTerms(view, volume, consent)
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id, terms } as const
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))

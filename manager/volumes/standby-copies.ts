@@ -6,7 +6,6 @@ import { SECOND_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import type { SwarmVolume, VolumeJob } from '../../proto/gen/volumes.ts'
 import { getIntervalMs } from '../../rules/volume-settings.ts'
-import { isUpToDate } from '../model/volumes/copies.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { getStandby, listHomeGroup } from '../model/volumes/promotion.ts'
 import { earlier } from '../orchestrator/timers.ts'
@@ -71,7 +70,6 @@ export const takeMoments: Step = (round, volume) => {
 }
 
 function listMembers(view: View, volume: SwarmVolume, nodeId: string): readonly SwarmVolume[] {
-  if (!isUpToDate(view, volume.nodeId)) return [volume]
   return listHomeGroup(view, volume).filter(
     (each) => each === volume || (each.hasSnapshots && getStandby(each, nodeId).nodeId !== ''),
   )

@@ -14,6 +14,7 @@ import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
+import { isHeldBack } from '../model/cluster-version.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isProduction } from '../model/production.ts'
@@ -21,22 +22,21 @@ import { hostPortsOf, isHolding } from '../model/reservations.ts'
 import { isSealed } from '../model/stack-settings/preview-data.ts'
 import { isPreviewVolume, listPrefixes } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
-import { isUpToDate } from '../model/volumes/copies.ts'
 import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
-import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findAwaitedNode } from '../model/volumes/doubt.ts'
 import {
   findDeclaration,
   findNodeVolume,
   findVolume,
+  hasStrayTasks,
   isSoleUser,
   listUserTasks,
   listVolumeTasks,
   mounterOf,
-  waitsForHome,
 } from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
-import { protect } from '../model/volumes/protection.ts'
+import { deriveSettings } from '../model/volumes/protection.ts'
+import { withDeclared } from '../model/volumes/stated-settings.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
@@ -60,14 +60,15 @@ export function reconcileUsers(
   const labels = (uses[0] && findLabels(view, former, uses[0].service)) ?? former.labels
   const known = withLabels(view, former, labels)
   const declared = uses.length === 0 || isSealed(known) ? known.declared : findDeclared(uses)
-  const settings = applyDeclared(known, declared)
-  const database = findDatabase(view, known)
-  const next = { ...known, declared, settings, database }
+  const next = { ...withDeclared(known, declared), database: findDatabase(view, known) }
+  const { settings } = next
   const tasks = uses.map(({ service, slot }) => mounterOf(service, slot || 1))
   const isLimited = findWriterLimit(view, name, tasks, next) !== undefined
   // Replicas that write to separate copies could be neither mirrored nor backed up.
   const isProtected =
-    isProduction(view) && !isPreviewVolume(view, name) && uses.some(({ mount }) => mount.isWritable)
+    (!isHeldBack(view, 'volume-defaults') || isProduction(view)) &&
+    !isPreviewVolume(view, name) &&
+    uses.some(({ mount }) => mount.isWritable)
   const isFolder = uses.some(({ mount }) => mount.isFolder)
   const isCopy = known.previewCopy !== undefined
   const isOneCopy =
@@ -88,13 +89,13 @@ export function reconcileUsers(
   }
   const isFreed = known.users.length > 0 && bound.length === 0 && uses.length > 0
   const usage = isFreed ? planLastLook(view, known, now) : known.usage
-  const volume = isSealed(used) ? used : protect(view, { ...used, usage })
+  const volume = isSealed(used) ? used : deriveSettings(view, { ...used, usage })
   const isNeeded =
     bound.length > 0 ||
     volume.lastEpoch > 0 ||
-    hasOwnSettings(volume) ||
+    hasOwnSettings(view, volume) ||
     (isLimited && uses.length > 0 && !isShared(view, name, '')) ||
-    (uses.length > 0 && settings !== undefined)
+    (uses.length > 0 && (settings ?? volume.stated) !== undefined)
   if (stored === undefined)
     return isNeeded ? storeVolume(view, { ...volume, id: newId(random) }) : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
@@ -106,8 +107,8 @@ export function reconcileUsers(
  * the home measures it once more, and no replica starts before that (`placement.ts`).
  */
 function planLastLook(view: View, volume: SwarmVolume, now: number): SwarmVolume['usage'] {
-  const { usage, nodeId } = volume
-  if (usage === undefined || !isUpToDate(view, nodeId)) return usage
+  const { usage } = volume
+  if (usage === undefined) return usage
   const starts = listVolumeTasks(view, volume).flatMap((task) => task.runningClusterMs || [])
   const nextMs = starts.length === 0 ? 0 : Math.min(...starts) + FIRST_FILES_MS
   return nextMs > now || usage.measuredWallMs === 0
@@ -115,10 +116,10 @@ function planLastLook(view: View, volume: SwarmVolume, now: number): SwarmVolume
     : usage
 }
 
-/** Returns whether a user has set what no declaration and no production setting would give again. */
-function hasOwnSettings({ settings, declared, production }: SwarmVolume): boolean {
-  const isGiven = production?.chosen.length === 0 && isEqual(settings, production.given)
-  return !isGiven && !isEqual(settings, applyDeclared(emptySwarmVolume, declared))
+/** Returns whether a user has set what the declaration would not give again. */
+function hasOwnSettings(view: View, { settings, stated, declared }: SwarmVolume): boolean {
+  if (isHeldBack(view, 'volume-defaults')) return settings !== undefined
+  return stated !== undefined && !isEqual(stated, withDeclared(emptySwarmVolume, declared).stated)
 }
 
 /** Nodes do not look for a database in the copies that they keep aside. */
@@ -260,8 +261,8 @@ function isSpread({ service: { spec }, mount }: Use): boolean {
   )
 }
 
-/** An upgrade must move no data, so the home of an upgraded swarm gives way to no second user. */
+/** An upgrade must move no data, so the home gives way to no second user that it has found. */
 function listHomes(view: View, volume: SwarmVolume): readonly Node[] {
   const home = view.nodes.get(volume.nodeId)
-  return home === undefined || waitsForHome(view, volume) ? [...view.nodes.list()] : [home]
+  return home === undefined || !hasStrayTasks(view, volume) ? [...view.nodes.list()] : [home]
 }

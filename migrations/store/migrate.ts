@@ -16,10 +16,10 @@ import type { View } from '../../manager/store/view.ts'
 import { markPresentBuilders } from './builders.ts'
 import { addReasonCodes } from './reasons.ts'
 import { migrateServices } from './services.ts'
-import { migrateProduction, migrateVolumes } from './volumes.ts'
+import { migrateCluster, migrateVolumes } from './volumes.ts'
 
 /** Each step converts the data of the versions below its number, and sees the earlier steps' work. */
-const STEPS: readonly (readonly [number, (view: View) => readonly Change[]])[] = [
+const STEPS: readonly (readonly [number, (view: View, random: Random) => readonly Change[]])[] = [
   [5, markPresentBuilders],
   [8, addReasonCodes],
   [8, migrateServices],
@@ -32,11 +32,10 @@ export function migrate(view: View, random: Random): readonly Change[] {
   if (cluster === undefined || cluster.clusterVersion >= CLUSTER_VERSION) return []
   const draft = new Draft(view)
   for (const [version, step] of STEPS)
-    if (cluster.clusterVersion < version) draft.apply(step(draft.view))
-  const [converted = cluster] = draft.view.clusters.list()
-  const production =
-    cluster.clusterVersion < 8 ? migrateProduction(cluster, random) : cluster.production
-  const object = { ...converted, production, clusterVersion: CLUSTER_VERSION }
+    if (cluster.clusterVersion < version) draft.apply(step(draft.view, random))
+  const [stepped = cluster] = draft.view.clusters.list()
+  const converted = cluster.clusterVersion < 8 ? migrateCluster(view, stepped) : stepped
+  const object = { ...converted, clusterVersion: CLUSTER_VERSION }
   return [...draft.changes, { kind: 'update', table: 'clusters', object }]
 }
 

@@ -50,6 +50,13 @@ const SETTINGS = {
 export type VolumeSettingsJson = Infer<typeof VolumeSettingsJson>
 export const VolumeSettingsJson = some(SETTINGS)
 
+export type RequestedSettingsJson = Infer<typeof RequestedSettingsJson>
+export const RequestedSettingsJson = some({
+  ...SETTINGS,
+  Mirrors: about(count, 'with 0, the swarm adds no mirror later either'),
+  NoBackup: about(flag, 'without Backup, the swarm adds no backups later either'),
+})
+
 /** A service can leave the repository of the backups to the production settings. */
 export const DeclaredSettingsJson = some({
   ...SETTINGS,

@@ -16,7 +16,7 @@ import {
   texts,
   time,
 } from './schema.ts'
-import { BackupSettingsJson, DestinationJson, VolumeSettingsJson } from './volume-settings.ts'
+import { BackupSettingsJson, DestinationJson, RequestedSettingsJson } from './volume-settings.ts'
 import { BACKUP_FACTS, VolumeStatus } from './volume-status.ts'
 
 export type VolumeBackupJson = Infer<typeof VolumeBackupJson>
@@ -74,7 +74,7 @@ export const VOLUMES = {
     id: 'setVolume',
     permission: 'data:update',
     summary: 'Replaces the settings of a volume',
-    body: VolumeSettingsJson,
+    body: RequestedSettingsJson,
     ...CHANGE,
     refusals: { 400: INVALID },
   },

@@ -27,7 +27,6 @@ const TONES = {
   pending: 'waiting',
   disconnected: 'waiting',
   succeeded: 'running',
-  diverge: 'failed',
   failing: 'failed',
   'timed-out': 'failed',
   skipped: 'waiting',

@@ -22,7 +22,6 @@ import { shownDesiredState, taskToJson } from '../../shape/objects.ts'
 import type { JsonObject } from '../../shape/shape.ts'
 import { newPortErrors } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
-import { explainReplacedData } from '../../swarm/replaced-data.ts'
 import { findNode } from './nodes.ts'
 import { findService } from './services.ts'
 
@@ -62,7 +61,7 @@ export function findTask(view: View, reference: string): Task {
 
 async function inspectTask(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
-  const task = newTaskErrors(view, api.wallMs())(findTask(view, ask.params['id'] ?? ''))
+  const task = newTaskErrors(view)(findTask(view, ask.params['id'] ?? ''))
   return jsonText(cache.text(task, attachmentsOf(view, task)))
 }
 
@@ -102,20 +101,17 @@ async function listTasks(api: Api, ask: ApiRequest): Promise<Answer> {
       passesLabels(filters, 'label', task.serviceAnnotations?.labels) &&
       passesUpToDate(filters, view, task),
   )
-  return jsonText(
-    cache.list(tasks.map(newTaskErrors(view, api.wallMs())), (task) => attachmentsOf(view, task)),
-  )
+  return jsonText(cache.list(tasks.map(newTaskErrors(view)), (task) => attachmentsOf(view, task)))
 }
 
 /**
- * Returns a function that adds details to a task's error message: why the task is waiting, that it
- * runs with other data, or which of its ports failed to open.
+ * Returns a function that adds details to a task's error message: why the task is waiting, or
+ * which of its ports failed to open.
  */
-export function newTaskErrors(view: View, wallMs: number): (task: Task) => Task {
+export function newTaskErrors(view: View): (task: Task) => Task {
   const pending = new PendingTasks(view)
   const writePorts = newPortErrors(view)
-  return (task) =>
-    explainWait(view, pending.explain(writePorts(explainReplacedData(view, task, wallMs))))
+  return (task) => explainWait(view, pending.explain(writePorts(task)))
 }
 
 /**

@@ -3,8 +3,10 @@
  * when its operation is stored. The client follows the operation with `volume-status.ts`.
  */
 
+import type { VolumeSettings } from '../../../proto/gen/specs.ts'
 import type { VolumeChange } from '../../../proto/gen/volumes.ts'
 import type { Input, Reply } from '../../../rules/api/operations.ts'
+import type { RequestedSettingsJson } from '../../../rules/api/volume-settings.ts'
 import type { VolumeChangeKey } from '../../../rules/api/volumes.ts'
 import { json, type Route } from '../../route.ts'
 import { serveRaw } from '../../serve.ts'
@@ -21,7 +23,7 @@ type Action = NonNullable<VolumeChange['action']>
 export const volumeChangeRoutes: readonly Route[] = [
   newRoute('POST /volumes/:name/set', async ({ body }) => ({
     kind: 'set',
-    set: volumeSettings.read(body, ''),
+    set: readSettings(body),
   })),
   newRoute('POST /volumes/:name/move', async ({ body }, findId) => ({
     kind: 'move',
@@ -82,6 +84,11 @@ export const volumeChangeRoutes: readonly Route[] = [
     forget: { force: Force },
   })),
 ]
+
+function readSettings({ NoBackup, ...body }: RequestedSettingsJson): VolumeSettings {
+  const off = [...(body.Mirrors === 0 ? ['mirrors'] : []), ...(NoBackup ? ['backup'] : [])]
+  return { ...volumeSettings.read(body, ''), off }
+}
 
 /** `findId` returns the id of the node that the client has named, or an empty one. */
 function newRoute<K extends VolumeChangeKey>(

@@ -2,6 +2,7 @@
 
 import { MILLISECOND_NS } from '../../../lib/clock.ts'
 import { describePoints } from '../../../manager/model/checkpoints/reach.ts'
+import { isProduction } from '../../../manager/model/production.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
 import { isRemoved } from '../../../manager/model/volumes/copies.ts'
@@ -10,7 +11,6 @@ import {
   isHomeLost,
   listGroup,
   nameOfNodeId,
-  waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
 import { getHomeState, getVolumeState } from '../../../manager/model/volumes/life-cycle.ts'
 import { getCopyAgeMs, getLossMs, isWritingBound } from '../../../manager/model/volumes/loss.ts'
@@ -91,7 +91,7 @@ export function describeVolume(
     Settings: volumeSettings.write(volume.settings ?? emptyVolumeSettings),
     Declared: declared && volumeSettings.write(declared),
     HasSnapshots: volume.hasSnapshots || volume.hasBlockFile,
-    WaitsForHome: waitsForHome(view, volume),
+    WaitsForHome: true,
     Outlook: { ...outlook, Loss: lossMs && lossMs * MILLISECOND_NS },
     Usage: usage?.measuredWallMs
       ? {
@@ -122,7 +122,9 @@ export function describeVolume(
     ),
     Operation: operationToJson(view, volume),
     Checkpoints:
-      nodeId !== '' && volume.production ? describePoints(view, volume, wallMs) : undefined,
+      nodeId !== '' && (volume.production || isProduction(view))
+        ? describePoints(view, volume, wallMs)
+        : undefined,
     Imported: imported && {
       Folder: imported.folder,
       Fingerprint: imported.fingerprint,

@@ -1,5 +1,5 @@
 /**
- * Decides whether the production settings back a volume up every hour or every night, and keeps
+ * Decides whether a volume is backed up every hour or every night, and keeps
  * hourly backups quiet (docs/production.md). `../volumes/protection.ts` stores the schedule.
  */
 import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
@@ -9,12 +9,8 @@ import { isEqual } from '../../../lib/equal.ts'
 import type { BackupRetention, BackupSettings } from '../../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
-import type { View } from '../../store/view.ts'
-import { findNightlyBackup, getProduction } from '../production.ts'
 import { hasOwnBackup } from '../volumes/backups.ts'
-
-/** The backups of a volume, and what the production settings have given to them. */
-export type GivenBackup = Readonly<Record<'settings' | 'given', BackupSettings | undefined>>
+import { isStated, isWithheld } from '../volumes/stated-settings.ts'
 
 const KEPT_HOURS = 48
 /** The last minutes stay free, so that a backup that waits for its turn still begins in its hour. */
@@ -22,51 +18,33 @@ const MINUTES = 55
 const FAILURES_MAX = 2
 
 /**
- * Gives the backups their times and their retention, unless a user has chosen those. `volume` has
- * the form that it is to get. A given period of 0 records that the schedule is the user's.
+ * Gives the backups their times and their retention, unless a user has stated those. `volume` has
+ * the form that it is to get.
  */
-export function withGivenSchedule(
-  view: View,
+export function withDefaultSchedule(
   volume: SwarmVolume,
-  backup: GivenBackup,
-): GivenBackup {
-  const { settings, given } = backup
-  const nightly = findNightlyBackup(getProduction(view), 'volumes')
-  if (!nightly?.keep || !settings || !given) return backup
-  const declared = volume.declared?.backup
-  const last = volume.production?.given?.backup ?? nightly
-  const isOurs =
-    last.everyMs > 0 &&
-    settings.everyMs === last.everyMs &&
-    settings.atMs === last.atMs &&
-    !declared?.everyMs &&
-    !declared?.atMs
-  if (!isOurs) {
-    // A file that names only a time of day means the same for a volume that was hourly and a new one.
-    const isDaily =
-      declared?.atMs &&
-      !declared.everyMs &&
-      settings.everyMs === HOUR_MS &&
-      last.everyMs === HOUR_MS
-    const everyMs = isDaily ? nightly.everyMs : settings.everyMs
-    return { settings: { ...settings, everyMs }, given: { ...given, everyMs: 0 } }
-  }
-  const isOurPlace = isEqual(settings.destination, nightly.destination)
-  const isOurKeep = isOurPlace && last.keep && isEqual(settings.keep, last.keep) && !declared?.keep
+  backup: BackupSettings,
+  nightly: BackupSettings,
+): BackupSettings {
+  if (backup.everyMs === 0 || isStated(volume, 'backup.every')) return backup
+  // A file that names only a time of day means the same for a volume that was hourly and a new one.
+  if (isStated(volume, 'backup.at')) return { ...backup, everyMs: nightly.everyMs }
+  const isOurPlace = isEqual(backup.destination, nightly.destination)
   const isHourly =
-    !settings.stop &&
+    !backup.stop &&
     wantsFileSystem(volume.settings) &&
-    (isOurPlace || last.everyMs === HOUR_MS) &&
-    suitsHours(settings.keep)
+    !isWithheld(volume, 'hourly') &&
+    (isOurPlace || backup.everyMs === HOUR_MS) &&
+    suitsHours(backup.keep)
   // The hour stays, so that a user who asks for a period of a day gets the night again.
   const times = isHourly
     ? { everyMs: HOUR_MS, atMs: nightly.atMs + getMinute(volume) * MINUTE_MS }
     : { everyMs: nightly.everyMs, atMs: nightly.atMs }
-  const keep = isOurKeep ? { ...nightly.keep, hourly: isHourly ? KEPT_HOURS : 0 } : undefined
-  return {
-    settings: { ...settings, ...times, keep: keep ?? settings.keep },
-    given: { ...given, ...times, keep },
-  }
+  const keep =
+    isOurPlace && !isStated(volume, 'backup.keep')
+      ? nightly.keep && { ...nightly.keep, hourly: isHourly ? KEPT_HOURS : 0 }
+      : backup.keep
+  return { ...backup, ...times, keep }
 }
 
 /** A retention of the last few would lose its older days, and none would keep every hour for ever. */
@@ -81,9 +59,9 @@ function getMinute({ name, labels }: SwarmVolume): number {
 }
 
 /** Returns whether the volume is backed up so often that one scheduled backup matters little. */
-export function isBackedUpHourly({ settings, production }: SwarmVolume): boolean {
-  const { everyMs = 0, keep } = settings?.backup ?? {}
-  const isMeant = Boolean(keep?.hourly) || production?.given?.backup?.everyMs === HOUR_MS
+export function isBackedUpHourly(volume: SwarmVolume): boolean {
+  const { everyMs = 0, keep } = volume.settings?.backup ?? {}
+  const isMeant = Boolean(keep?.hourly) || !isStated(volume, 'backup.every')
   return isMeant && everyMs > 0 && everyMs <= HOUR_MS
 }
 

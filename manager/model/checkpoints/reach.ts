@@ -7,6 +7,7 @@ import { isProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
 import { nameOfNodeId } from '../volumes/homes.ts'
 import { formatReach } from '../volumes/outlook.ts'
+import { isStated, isWithheld } from '../volumes/stated-settings.ts'
 import { listPoints } from './points.ts'
 import { describeRewinding } from './rewinding.ts'
 import { getMethod, keepsCheckpoints, stateOf, stopsForPoints, wantsCheckpoints } from './sets.ts'
@@ -80,8 +81,10 @@ function findLack(view: View, volume: SwarmVolume): string {
   const { name, nodeId, settings, hasBlockFile } = volume
   if (!isProduction(view)) return 'the production settings are off'
   if (isPreviewVolume(view, name)) return 'it belongs to a preview'
-  if (settings?.checkpoints === false) return 'they are turned off'
+  if (hasBlockFile && isWithheld(volume, 'checkpoints') && !isStated(volume, 'checkpoints'))
+    return `it had none before the upgrade ('tsswarm volume update ${name} --checkpoints' adds them)`
   if (!hasBlockFile) return 'it has no mirror'
+  if (settings?.checkpoints === false) return 'they are turned off'
   if (!keepsCheckpoints(view, nodeId))
     return `${nameOfNodeId(view, nodeId)} has neither x64 nor arm64`
   return `the last one has failed (${stateOf(volume).error})`

@@ -41,7 +41,6 @@ export function findRetention(volume: SwarmVolume): BackupRetention | undefined 
 export function planRestoreTerms(
   view: View,
   source: SwarmVolume | undefined,
-  _nodeId: string,
   consent: Consent,
 ): RestoreTerms {
   const { untilWallMs = 0 } = consent

@@ -40,8 +40,9 @@ export function findContradiction(
 ): string | undefined {
   const settings = merge(volume, declared)
   try {
-    if (volume.settings && settings && settings !== volume.settings)
-      checkVolumeSettings(volume.production ? asInProduction(settings) : settings)
+    if (!volume.settings || !settings || settings === volume.settings) return undefined
+    const isCompleted = volume.production || (settings.backup && !settings.backup.destination)
+    checkVolumeSettings(isCompleted ? asInProduction(settings) : settings)
     return undefined
   } catch (error) {
     if (error instanceof SwarmError) return error.message

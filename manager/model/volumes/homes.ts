@@ -13,13 +13,14 @@ import type {
 import type { VolumeDeclaration, VolumeSettings } from '../../../proto/gen/specs.ts'
 import type { VolumePlace } from '../../../proto/gen/volume-streams.ts'
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
-import { compareTaskState } from '../../../proto/task-state.ts'
+import { compareTaskState, isWanted } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
 import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
+import { isHeldBack } from '../cluster-version.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { getState, isJobTask } from '../task.ts'
@@ -103,15 +104,14 @@ export function isSoleUser({ spec }: Pick<Service, 'spec'>, mount: VolumeMount):
   return mount.isPerSlot || Math.min(maxConcurrent, totalCompletions) <= 1
 }
 
-/** Returns whether the volume's tasks wait if its home is down, rather than run elsewhere. */
-export function waitsForHome(view: View, { settings, previewCopy }: SwarmVolume): boolean {
+/**
+ * Returns whether tasks may still run away from the home, because the swarm did not wait for homes
+ * before its upgrade. Their successors start at the home.
+ */
+export function hasStrayTasks(view: View, { strayTaskIds }: SwarmVolume): boolean {
   const [cluster] = view.clusters.list()
-  return (
-    cluster?.spec?.waitsForVolumes === true ||
-    previewCopy !== undefined ||
-    (settings?.standbys ?? 0) > 0 ||
-    wantsMirror(settings)
-  )
+  if (isHeldBack(view, 'volume-defaults')) return cluster?.spec?.waitsForVolumes !== true
+  return strayTaskIds.some((id) => isWanted(view.tasks.get(id)?.desiredState ?? 'shutdown'))
 }
 
 /** Returns whether the home is down or was removed. */
@@ -166,7 +166,8 @@ export function mustLeaveVolume(view: View, task: Task): boolean {
     // If the service no longer mounts the volume, its update replaces the task.
     if (!volume.users.some(({ serviceId }) => serviceId === task.serviceId)) return false
     if (isClosed(volume)) return true
-    return volume.nodeId !== '' && !(isJobTask(task) && hasStarted) && waitsForHome(view, volume)
+    if (volume.nodeId === '' || (isJobTask(task) && hasStarted)) return false
+    return !hasStrayTasks(view, volume)
   })
 }
 

@@ -30,7 +30,7 @@ import { getPeerAddr } from '../node.ts'
 import { isSealed } from '../stack-settings/preview-data.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { expectsRepository, findCommandTask, getClaimedAccess } from './backups.ts'
-import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
+import { getStampWallMs, isFormerSide, isInDoubt } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
 import { getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
@@ -72,7 +72,7 @@ export function listOrders(
     isHandingOver: isShuttingDown(view, nodeId) && !isSettled,
     mirrors: collect((volume) => (mirrored.includes(volume) ? [toMirror(view, volume)] : [])),
     follows: collect((volume) =>
-      listRepeatableJobs(view, volume)
+      listRepeatableJobs(volume)
         .filter((job) => job.nodeId === nodeId)
         .map((job) => ({
           order: { ...toOrder(view, volume, job), images: [] },
@@ -105,16 +105,10 @@ export function listVolumeImages(view: View, nodeId: string): readonly WantedIma
 }
 
 /** Returns the copies that standbys may repeat without a leader. */
-function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
+function listRepeatableJobs(volume: SwarmVolume): readonly VolumeJob[] {
   const { standbys, operation, claim } = volume
   const isChanging = (operation?.kind ?? 'backup') !== 'backup' || claim || isInDoubt(volume)
-  if (
-    standbys.length === 0 ||
-    volume.hasBlockFile ||
-    isChanging ||
-    !isUpToDate(view, volume.nodeId)
-  )
-    return []
+  if (standbys.length === 0 || volume.hasBlockFile || isChanging) return []
   return standbys
     .filter(({ snapshot }) => snapshot !== '' && snapshot !== NEWEST_SNAPSHOT)
     .map(({ nodeId, snapshot: id, momentId }) => ({
@@ -131,7 +125,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume) && !isRewinding(volume),
-    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listLinkJobs(volume)],
+    jobs: [...jobs, ...listRepeatableJobs(volume), ...listLinkJobs(volume)],
   }))
   return {
     id,

@@ -11,7 +11,7 @@ import { describeRewinding, isOfRewindingStack, isRewinding } from '../checkpoin
 import { matchesPlacement } from '../outdated-task.ts'
 import { findSealWait, isSealAtWork } from '../stack-settings/preview-data.ts'
 import { isJobTask } from '../task.ts'
-import { isInDoubt, isUpToDate, listAdoptableCopies } from './copies.ts'
+import { isInDoubt, listAdoptableCopies } from './copies.ts'
 import { findDatabaseByPath } from './databases.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
@@ -32,7 +32,6 @@ import {
   mounterOf,
   nameOfNodeId,
   needsConversion,
-  waitsForHome,
 } from './homes.ts'
 import { getVolumeState } from './life-cycle.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
@@ -90,13 +89,11 @@ export function findVolumeRule(
     volume.nodeId !== '' && !isHomeLost(view, volume)
   const homed = volumes.filter(isHomed)
   const bound =
-    homed.find((volume) => waitsForHome(view, volume)) ??
-    homed.find(({ users }) => users[0]?.serviceId === task.serviceId) ??
     homed[0] ??
     listGroup(view, ...homeless)
       .map(latest)
       .find(isHomed)
-  const apart = homed.find((each) => each.nodeId !== bound?.nodeId && waitsForHome(view, each))
+  const apart = homed.find((each) => each.nodeId !== bound?.nodeId)
   if (bound !== undefined && apart !== undefined)
     return {
       kind: 'wait',
@@ -183,8 +180,7 @@ function findUnexamined(view: View, task: Task): string | undefined {
     volume.settings?.singleWriter === undefined &&
     !volume.settings?.perNode &&
     !volume.failures.some(({ kind }) => kind === 'measure') &&
-    getVolumeState(view, volume).kind === 'ready' &&
-    isUpToDate(view, volume.nodeId)
+    getVolumeState(view, volume).kind === 'ready'
   const name = listWritten(task).find((each) => isUnexamined(findVolume(view, each)))
   return name && `volume ${name} is new, so its node looks for a database in it for some seconds`
 }
@@ -214,7 +210,6 @@ function findWait(view: View, volume: SwarmVolume): Wait | undefined {
     const error = findClaimError(volume)
     return toWait(error && `${describeHome(view, volume)}, which cannot set it up: ${error}`)
   }
-  if (!waitsForHome(view, volume)) return undefined
   const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
   const hindrance = volume.hindrance && `; ${volume.hindrance}`
   return toWait(

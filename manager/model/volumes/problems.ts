@@ -26,7 +26,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
-import { isInDoubt, isRemoved, isSetBack, isUpToDate, listAdoptableCopies } from './copies.ts'
+import { isInDoubt, isRemoved, isSetBack, listAdoptableCopies } from './copies.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import {
   findNodeVolume,
@@ -40,7 +40,6 @@ import {
   listUserTasks,
   nameOfNodeId,
   needsConversion,
-  waitsForHome,
 } from './homes.ts'
 import { findWritingMs } from './loss.ts'
 import { findLinkFailure, hasCompleteMirror } from './mirror-link.ts'
@@ -54,7 +53,6 @@ import {
   UNDER_WAY,
 } from './placement.ts'
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
-import { describeOutcome, findReplacement } from './replaced-data.ts'
 import { findSharedWriters } from './shared-writers.ts'
 import { findGrownBytes, isDueToGrow } from './size.ts'
 
@@ -97,7 +95,6 @@ export function listVolumeTopics(
   const checks: Readonly<Record<string, Check>> = {
     doubt: checkDoubt,
     home: checkHome,
-    replacement: checkReplacement,
     copy: checkCopy,
     restore: checkRestore,
     programs: checkPrograms,
@@ -166,26 +163,7 @@ const checkHome: Check = (view, volume) => {
   const who = describeServices(view, ids)
   if (operation !== undefined)
     return [stoppage(`${lost}; the volume is ${UNDER_WAY[operation.kind]}`, '')]
-  if (!waitsForHome(view, volume))
-    return [
-      problem(
-        `${lost}, so ${who} may start on another node with an empty or older copy`,
-        "bring that node back; to make tasks wait for their data, run 'tsswarm swarm update --wait-for-volumes'",
-      ),
-    ]
   return [stoppage(`${lost}, so ${who} must wait`, adviseOnLostHome(view, volume))]
-}
-
-const checkReplacement: Check = (view, volume, wallMs) => {
-  const outcome = findReplacement(view, volume, wallMs)
-  if (outcome === undefined) return []
-  const { name } = volume
-  const from = nameOfNodeId(view, outcome.fromNodeId)
-  const advice =
-    view.nodes.get(outcome.fromNodeId) === undefined
-      ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else restore a backup with 'tsswarm volume restore ${name} --replace'`
-      : `when ${from} is up, go back to its data with 'tsswarm volume adopt ${name} ${from}', or delete that data with 'tsswarm volume discard ${name} ${from}'`
-  return [problem(describeOutcome(view, name, outcome), advice)]
 }
 
 /** A task finds a missing copy at once. Without a task, the next measurement finds it. */
@@ -383,7 +361,7 @@ const checkFailover: Check = (view, volume, wallMs) => {
     return [
       problem(
         `${start} a fence of ${formatLoss(writingMs)} and an interval of ${formatMilliseconds(intervalMs)} leave no room within ${formatMilliseconds(volume.settings.maxLossMs)}`,
-        `${isUpToDate(view, volume.nodeId) ? 'lower --disconnect-stop-after' : 'upgrade all nodes'}, or run 'tsswarm volume update ${volume.name} --max-loss ${formatLoss(2 * (writingMs + intervalMs))}'`,
+        `lower --disconnect-stop-after, or run 'tsswarm volume update ${volume.name} --max-loss ${formatLoss(2 * (writingMs + intervalMs))}'`,
       ),
     ]
   const plan = planFailover(view, volume, { now: view.timeMs, wallMs })
@@ -547,15 +525,11 @@ const checkSpace: Check = (view, volume) => {
   ]
 }
 
-const checkDiverged: Check = (view, volume, wallMs) => {
+const checkDiverged: Check = (view, volume) => {
   const { name, copies } = volume
-  const reportedId = findReplacement(view, volume, wallMs)?.fromNodeId
   const kept = copies.filter(
-    ({ nodeId, reason, untilMs, removedUntilMs, isNewer }) =>
-      reason === 'diverged' &&
-      (untilMs ?? removedUntilMs) === undefined &&
-      !isNewer &&
-      nodeId !== reportedId,
+    ({ reason, untilMs, removedUntilMs, isNewer }) =>
+      reason === 'diverged' && (untilMs ?? removedUntilMs) === undefined && !isNewer,
   )
   return [
     ...kept.map((copy) => {

@@ -1,14 +1,13 @@
 /**
- * Gives a volume the best protection that the hosts allow, if the swarm has production settings.
- * The result is stored as the volume's own settings, so it stays when those settings end. A key that
- * a user changes or turns off is that user's from then on. `size.ts` lets the volume grow.
+ * Derives the settings of a volume. What users have stated holds (`stated-settings.ts`). Each other
+ * key gets the best default that the swarm and its hosts allow, but a form or a backup that the
+ * volume has is never taken back. `size.ts` lets the volume grow.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyVolumeProduction } from '../../../proto/gen/production.ts'
 import {
   type BackupSettings,
-  emptyBackupSettings,
   emptyVolumeSettings,
   type VolumeSettings,
 } from '../../../proto/gen/specs.ts'
@@ -16,7 +15,8 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getFirstBytes } from '../../../rules/data/growth.ts'
 import { needsSnapshots, wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { type GivenBackup, withGivenSchedule } from '../backups/hourly.ts'
+import { withDefaultSchedule } from '../backups/hourly.ts'
+import { isHeldBack } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findNightlyBackup, getProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
@@ -24,58 +24,65 @@ import { isInDoubt } from './copies.ts'
 import { mergeBackup } from './declared-settings.ts'
 import { findClaimError, isHomeLost, listGroup, listUserServices } from './homes.ts'
 import { getRoomOf } from './size.ts'
+import { choosesCopies, isStated, isTurnedOff, isWithheld } from './stated-settings.ts'
 import { findMissingTool } from './targets.ts'
 
 type Form = Pick<VolumeSettings, 'mirrors' | 'standbys' | 'snapshots'>
 
 const PLAIN: Form = { mirrors: 0, standbys: 0, snapshots: false }
 
-/** Returns the volume with the settings that production gives it now. */
-export function protect(
+/** Returns the volume with the settings that are in force now, and with the size that they need. */
+export function deriveSettings(
   view: View,
   volume: SwarmVolume,
   isUsed: boolean = volume.users.length > 0,
 ): SwarmVolume {
   const production = getProduction(view)
-  const { settings = emptyVolumeSettings, declared = emptyVolumeSettings } = volume
-  const { given = emptyVolumeSettings, sizeBytes } = volume.production ?? emptyVolumeProduction
+  const { settings: had = emptyVolumeSettings, stated = emptyVolumeSettings } = volume
   const nightly = findNightlyBackup(production, 'volumes')
-  const applies = production.isOn && isUsed && !isPreviewVolume(view, volume.name)
-  if (!applies || isBusy(view, volume)) return withDestination(volume, nightly)
-  const chosen = listChosen(volume)
-  const hasForm = volume.hasBlockFile || volume.hasSnapshots
+  // Only the migration finds out what users have stated about a volume that is stored already.
+  const isHeld = isHeldBack(view, 'volume-defaults')
+  const isUnread = isHeld && (volume.meta !== undefined || !production.isOn)
+  const mayChange = isUsed && !isUnread && !isPreviewVolume(view, volume.name)
+  const lacksPoints = isWithheld(volume, 'checkpoints') ? false : undefined
+  const checkpoints = isHeld ? had.checkpoints : (stated.checkpoints ?? lacksPoints)
+  if (!mayChange || isBusy(view, volume))
+    return withSettings(volume, { ...had, checkpoints, backup: completeBackup(volume, nightly) })
+
+  const isOffered = !isTurnedOff(volume, 'backup') && !isWithheld(volume, 'backup')
+  const backup = completeBackup(volume, nightly) ?? (isOffered ? nightly : undefined)
   const firstBytes = getFirstBytes(volume.usage?.usedBytes ?? 0)
-  const ownBytes = settings.sizeBytes || declared.sizeBytes
-  const neededBytes = ownBytes || Math.max(firstBytes, volume.usage?.capacityBytes ?? 0)
-  const isEnded = chosen.includes('backup') && settings.backup === undefined
-  const best = chooseForm(view, volume, chosen, neededBytes)
-  // Snapshots alone serve only backups, and getting them would stop the tasks for nothing.
-  const isBackedUp = settings.backup !== undefined || (nightly !== undefined && !isEnded)
-  const form = { ...best, snapshots: best.snapshots && (isBackedUp || settings.snapshots) }
-  const formed = { ...settings, ...form }
-  const completed = chooseBackup(volume, formed, isEnded ? undefined : nightly)
-  const backup = withGivenSchedule(view, { ...volume, settings: formed }, completed)
-  const next: VolumeSettings = {
+  const neededBytes = stated.sizeBytes || Math.max(firstBytes, volume.usage?.capacityBytes ?? 0)
+  const improves = production.isOn && !isWithheld(volume, 'form')
+  const form = improves ? chooseForm(view, volume, neededBytes, backup !== undefined) : getForm(had)
+  const formed = { ...had, ...form }
+  const derived = withSettings(volume, {
     ...formed,
-    sizeBytes: wantsFileSystem(formed) ? ownBytes : 0,
-    intervalMs: form.standbys && settings.intervalMs,
-    maxLossMs: form.standbys && settings.maxLossMs,
-    backup: backup.settings,
-  }
-  return {
-    ...volume,
-    settings: isEqual(next, emptyVolumeSettings) ? volume.settings : next,
-    production: {
-      given: { ...given, ...form, backup: backup.given },
-      chosen,
-      sizeBytes: hasForm ? sizeBytes || getFormerBytes(volume, form, neededBytes) : firstBytes,
-    },
-  }
+    sizeBytes: wantsFileSystem(formed) ? stated.sizeBytes : 0,
+    intervalMs: form.standbys && had.intervalMs,
+    maxLossMs: form.standbys && had.maxLossMs,
+    checkpoints,
+    backup: backup && chooseBackup({ ...volume, settings: formed }, backup, nightly),
+  })
+
+  const hasForm = volume.hasBlockFile || volume.hasSnapshots
+  const getsForm = production.isOn && wantsFileSystem(formed) && !hasForm
+  if (!improves && !getsForm && volume.production === undefined) return derived
+  const { sizeBytes: grownBytes } = volume.production ?? emptyVolumeProduction
+  const sizeBytes = hasForm ? grownBytes || getFormerBytes(volume, form, neededBytes) : firstBytes
+  return { ...derived, production: { ...emptyVolumeProduction, sizeBytes } }
 }
 
-/** Returns whether a change of any node can give the volume better protection. */
-export function lacksMirror({ production, settings }: SwarmVolume): boolean {
-  return production !== undefined && !settings?.mirrors && !production.chosen.includes('mirrors')
+/** Returns whether the volume gets a mirror as soon as the hosts allow one. */
+export function lacksMirror(volume: SwarmVolume): boolean {
+  const isOpen = !choosesCopies(volume) && !isWithheld(volume, 'form')
+  return volume.production !== undefined && !volume.settings?.mirrors && isOpen
+}
+
+function withSettings(volume: SwarmVolume, settings: VolumeSettings): SwarmVolume {
+  return isEqual(settings, volume.settings ?? emptyVolumeSettings)
+    ? volume
+    : { ...volume, settings }
 }
 
 function isBusy(view: View, volume: SwarmVolume): boolean {
@@ -89,12 +96,14 @@ function isBusy(view: View, volume: SwarmVolume): boolean {
   )
 }
 
-/** A declaration may leave the destination to the production settings, also while they cannot act. */
-function withDestination(volume: SwarmVolume, nightly: BackupSettings | undefined): SwarmVolume {
-  const { settings } = volume
-  if (settings?.backup === undefined || settings.backup.destination !== undefined) return volume
-  const backup = nightly && mergeBackup(nightly, settings.backup, volume.declared?.off ?? [])
-  return { ...volume, settings: { ...settings, backup } }
+/** A declaration may leave the destination, and all else that it does not name, to the swarm. */
+function completeBackup(
+  { settings, stated }: SwarmVolume,
+  nightly: BackupSettings | undefined,
+): BackupSettings | undefined {
+  const backup = settings?.backup
+  if (backup === undefined || backup.destination !== undefined) return backup
+  return nightly && mergeBackup(nightly, backup, stated?.off ?? [])
 }
 
 /** A file system that is there keeps its size, and gives it to the one that replaces it. */
@@ -102,42 +111,30 @@ function getFormerBytes({ hasBlockFile }: SwarmVolume, form: Form, neededBytes: 
   return form.mirrors > 0 && !hasBlockFile ? neededBytes : 0
 }
 
-function listChosen({ settings, declared, production }: SwarmVolume): readonly string[] {
-  const { given = emptyVolumeSettings, chosen = [] } = production ?? {}
-  const { mirrors, standbys, snapshots, backup } = settings ?? emptyVolumeSettings
-  const isDeclared = Boolean(declared?.mirrors || declared?.standbys)
-  const isChanged = {
-    mirrors: mirrors !== given.mirrors || standbys !== given.standbys || isDeclared,
-    snapshots: snapshots !== given.snapshots || !!declared?.snapshots,
-    backup: backup === undefined && given.backup !== undefined,
-  }
-  return Object.entries(isChanged)
-    .filter(([key, is]) => is || chosen.includes(key) || declared?.off.includes(key))
-    .map(([key]) => key)
+function getForm({ mirrors, standbys, snapshots }: VolumeSettings): Form {
+  return { mirrors, standbys, snapshots }
 }
 
 /** The form that a volume has is never taken back. One that it still waits for can be. */
 function chooseForm(
   view: View,
   volume: SwarmVolume,
-  chosen: readonly string[],
   neededBytes: number,
+  isBackedUp: boolean,
 ): Form {
-  const { mirrors, standbys, snapshots } = volume.settings ?? emptyVolumeSettings
-  const present = { mirrors, standbys, snapshots }
-  if (mirrors > 0 && (volume.hasBlockFile || chosen.includes('mirrors'))) return present
-  if (chosen.includes('mirrors') && (standbys > 0 || chosen.includes('snapshots'))) return present
+  const had = getForm(volume.settings ?? emptyVolumeSettings)
+  const hasOwnCopies = choosesCopies(volume)
+  if (had.mirrors > 0 && (volume.hasBlockFile || hasOwnCopies)) return had
+  if (hasOwnCopies && (had.standbys > 0 || isStated(volume, 'snapshots'))) return had
   const best = findBestForm(view, volume, neededBytes)
-  const copies = chosen.includes('mirrors') ? PLAIN : best
-  const keepsStandbys = volume.hasSnapshots && standbys > 0 && copies.mirrors === 0
-  return {
-    mirrors: copies.mirrors,
-    standbys: keepsStandbys ? standbys : copies.standbys,
-    snapshots: chosen.includes('snapshots')
-      ? snapshots
-      : (snapshots && volume.hasSnapshots) ||
-        (best.snapshots && copies.mirrors + copies.standbys === 0),
-  }
+  const mirrors = hasOwnCopies ? 0 : best.mirrors
+  const keepsStandbys = volume.hasSnapshots && had.standbys > 0 && mirrors === 0
+  const newStandbys = hasOwnCopies || isTurnedOff(volume, 'standbys') ? 0 : best.standbys
+  const standbys = keepsStandbys ? had.standbys : newStandbys
+  if (isStated(volume, 'snapshots')) return { mirrors, standbys, snapshots: had.snapshots }
+  // Snapshots alone serve only backups, and getting them would stop the tasks for nothing.
+  const needsThem = mirrors + standbys === 0 && best.snapshots && (isBackedUp || had.snapshots)
+  return { mirrors, standbys, snapshots: needsThem || (had.snapshots && volume.hasSnapshots) }
 }
 
 function findBestForm(view: View, volume: SwarmVolume, neededBytes: number): Form {
@@ -171,28 +168,19 @@ function findBestForm(view: View, volume: SwarmVolume, neededBytes: number): For
 
 /** Without a file system of its own, a volume is consistent only while its tasks are stopped. */
 function chooseBackup(
-  { production, declared }: SwarmVolume,
-  formed: VolumeSettings,
+  volume: SwarmVolume,
+  backup: BackupSettings,
   nightly: BackupSettings | undefined,
-): GivenBackup {
-  const given = production?.given?.backup
-  const own = formed.backup
-  const isOurs = [undefined, given?.destination, nightly?.destination].some((each) =>
-    isEqual(each, own?.destination),
+): BackupSettings {
+  const mustStop = needsSnapshots({ ...backup, stop: false }) && !wantsFileSystem(volume.settings)
+  const own = { ...backup, stop: mustStop || isStated(volume, 'backup.stop') }
+  if (nightly === undefined) return own
+  if (isStated(volume, 'backup.to')) return withDefaultSchedule(volume, own, nightly)
+  const hasOwnZone = own.everyMs === 0 || isStated(volume, 'backup.timezone')
+  const { timezone } = hasOwnZone ? own : nightly
+  return withDefaultSchedule(
+    volume,
+    { ...own, destination: nightly.destination, timezone },
+    nightly,
   )
-  const { destination = own?.destination, timezone = '' } = nightly ?? {}
-  const completed = own?.destination ? own : mergeBackup(nightly, own, declared?.off ?? [])
-  if (completed === undefined) return { settings: undefined, given: undefined }
-  const isZoneOurs = isOurs && completed.everyMs > 0 && completed.timezone === given?.timezone
-  const running = {
-    ...completed,
-    ...(isOurs && { destination }),
-    ...(isZoneOurs && nightly && { timezone }),
-    stop: completed.stop && (!given?.stop || declared?.backup?.stop === true),
-  }
-  const stop = needsSnapshots(running) && !wantsFileSystem(formed)
-  return {
-    settings: running.destination && { ...running, stop: running.stop || stop },
-    given: { ...(nightly ?? given ?? emptyBackupSettings), stop },
-  }
 }

@@ -3,19 +3,22 @@ import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import { trimEndOf } from '../../../lib/trim-end.ts'
-import { emptyProduction, type ProductionUpdate } from '../../../proto/gen/production.ts'
+import type { ProductionUpdate } from '../../../proto/gen/production.ts'
 import { type BackupSettings, emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
 import { checkBackupSettings, findRepositoryKind } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../../model/backup-schedule.ts'
+import { isHeldBack } from '../../model/cluster-version.ts'
 import { findNightlyBackup, getProduction } from '../../model/production.ts'
 import { listVersions } from '../../model/references.ts'
 import { checkTimezone } from '../../model/schedules/cron.ts'
+import type { Withheld } from '../../model/volumes/stated-settings.ts'
 import type { Change } from '../../store/change.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { putVersion } from '../secrets.ts'
 
 const ID_LENGTH = 8
+const OF_BACKUPS: readonly string[] = ['backup', 'hourly'] satisfies readonly Withheld[]
 
 export type ProductionPlan = {
   readonly changes: readonly Change[]
@@ -30,33 +33,46 @@ export function planProduction(
 ): ProductionPlan {
   const [cluster] = view.clusters.list()
   if (cluster?.spec === undefined) throw refusal('the swarm is not ready yet', 'unavailable')
-  const was = getProduction(view)
-  if (!request.isOn) {
-    const object = { ...cluster, production: { ...was, isOn: false } }
-    const changes = was.isOn ? [{ kind: 'update', table: 'clusters', object } as const] : []
-    return { changes, schedule: undefined }
-  }
+  if (isHeldBack(view, 'volume-defaults'))
+    throw refusal(
+      "the production settings cannot change during an upgrade: finish it with 'tsswarm upgrade'",
+      'failed-precondition',
+    )
   checkTimezone(request.timezone)
-  const kept = hasLostPasswords(view) ? { ...emptyProduction, timezone: was.timezone } : was
+  const was = getProduction(view)
   const production = {
-    isOn: true,
-    id: kept.id || newId(context.random).slice(0, ID_LENGTH),
-    backupTo: request.backupTo === '' ? kept.backupTo : trimPlace(request.backupTo),
-    timezone: request.timezone || kept.timezone,
-    statedVersion: 0,
+    ...was,
+    isOn: request.onlyBackups ? was.isOn : request.isOn,
+    id: was.id || newId(context.random).slice(0, ID_LENGTH),
+    backupTo: request.backupTo === '' ? was.backupTo : trimPlace(request.backupTo),
+    timezone: request.timezone || was.timezone,
   }
   const [volumes, swarm] = (['volumes', 'swarm'] as const).map((subject) =>
     findNightlyBackup(production, subject),
   )
   const secrets = listSecrets(view, request, [volumes, swarm], context)
-  const spec = { ...cluster.spec, waitsForVolumes: true }
+  const protectsAll = request.isOn && !request.onlyBackups
+  const backsUpAll = protectsAll || request.backupTo !== ''
   return {
     changes: [
       ...secrets,
-      { kind: 'update', table: 'clusters', object: { ...cluster, spec, production } },
+      ...(backsUpAll ? grantWithheld(view, protectsAll) : []),
+      { kind: 'update', table: 'clusters', object: { ...cluster, production } },
     ],
-    schedule: chooseSchedule(view, swarm, request),
+    schedule:
+      request.isOn || request.onlyBackups || backsUpAll
+        ? chooseSchedule(view, swarm, request)
+        : undefined,
   }
+}
+
+/** Gives existing volumes the backups that an upgrade has not given them, or all such defaults. */
+function grantWithheld(view: View, isAll: boolean): readonly Change[] {
+  return [...view.volumes.list()].flatMap((volume): readonly Change[] => {
+    const withheld = isAll ? [] : volume.withheld.filter((each) => !OF_BACKUPS.includes(each))
+    if (withheld.length === volume.withheld.length) return []
+    return [{ kind: 'update', table: 'volumes', object: { ...volume, withheld } }]
+  })
 }
 
 /** Returns the place without a slash at its end. Throws if it cannot hold a repository. */
@@ -67,14 +83,6 @@ export function trimPlace(backupTo: string): string {
       'the repository of the backups must be s3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH',
     )
   return place
-}
-
-/** The secrets can be removed while the settings are off. New passwords need new repositories. */
-function hasLostPasswords(view: View): boolean {
-  return (['volumes', 'swarm'] as const).some((subject) => {
-    const name = findNightlyBackup(getProduction(view), subject)?.destination?.passwordSecret
-    return name !== undefined && listVersions(view, 'secret', name).length === 0
-  })
 }
 
 function listSecrets(
