@@ -34,6 +34,8 @@ import { Orchestration } from './orchestration.ts'
 type Body = NonNullable<WriteRequest['body']>
 
 export type Wanted = {
+  /** Whether the deployment stays if it fails. */
+  readonly isKept?: boolean
   readonly name?: string
   /** The value of the label. The default is `tag,interval=10s`. */
   readonly follow?: string | undefined
@@ -120,7 +122,8 @@ export class TagWorld {
   /** Deploys the service as `tsswarm stack deploy` does. */
   deploy(image: string, wanted: Wanted = {}): this {
     const services = [specOf(image, wanted)]
-    const stackDeploy = { ...emptyStackDeploy, name: 'shop', services }
+    const keepsFailed = wanted.isKept ? ['shop_web'] : []
+    const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, keepsFailed }
     return this.send({ kind: 'stackDeploy', stackDeploy })
   }
 

@@ -127,18 +127,6 @@ test('a deployment drops former specs if it would not fit into one log entry wit
   expect([await deploy('a'), await deploy('b')]).toEqual([2, 0])
 })
 
-test('a cluster with older managers stores no file, and refuses to restore a revision', async () => {
-  const swarm = await StackSwarm.start({ clusterVersion: 3 })
-  onTestFinished(() => swarm.close())
-  for (const image of ['web:1', 'web:2'])
-    await swarm.deploy(`services: { web: { image: "${image}" } }`)
-
-  const { err } = await swarm.cli.run('service', 'rollback', '-d', '--revision', '1', 'shop_web')
-
-  expect(err).toContain('needs cluster version 4')
-  expect([...swarm.view().stacks.list()].map(({ files }) => files)).toEqual([[], []])
-})
-
 async function readOriginal(swarm: StackSwarm, ...flags: readonly string[]): Promise<string> {
   const { out, err } = await swarm.cli.run('stack', 'export', '--original', ...flags, 'shop')
   return out + err

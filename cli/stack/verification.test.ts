@@ -1,13 +1,10 @@
-/** Tests what `stack deploy` says about the managers' verification of a deployment. */
+/** Tests what the commands say about the managers' verdict on a change. */
+
 import { expect, onTestFinished, test } from 'vitest'
-import { defined } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
-import { listRevisions } from '../../manager/model/stacks.ts'
-import { emptyProduction } from '../../proto/gen/production.ts'
+import { toChange } from '../../manager/verification/requests.ts'
 import { emptyRouteTrouble } from '../../proto/gen/verification.ts'
 import { type CliResult, runCli } from '../../test/cli-world.ts'
-import { stateProduction } from '../../test/production-swarm.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FAILED = 'the deployment of stack shop has failed: route shop.test fails: no luck'
@@ -15,25 +12,21 @@ const FAILED = 'the deployment of stack shop has failed: route shop.test fails: 
 async function start(): Promise<StackSwarm> {
   const swarm = await StackSwarm.start()
   onTestFinished(() => swarm.close())
-  const [cluster] = swarm.view().clusters.list()
-  const production = { ...emptyProduction, isOn: true, statedVersion: CLUSTER_VERSION }
-  const object = { ...defined(cluster, 'the cluster'), production }
-  swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
   const first = await swarm.deploy('services: { web: { image: "web:1" } }')
   expect(first.code, first.err).toBe(0)
   return swarm
 }
 
-/** From now on, the leader finds errors on a route as soon as a verification opens. */
-function breakRoute(swarm: StackSwarm): void {
+/** From now on, the leader finds errors on a route as soon as such a change is verified. */
+function breakRoute(swarm: StackSwarm, changes: readonly string[] = ['deployment']): void {
   const { backend } = swarm.cli
   const play = backend.play.bind(backend)
   backend.play = () => {
-    const [stack] = listRevisions(swarm.view(), 'shop')
-    if (stack?.verification?.state === 'open') {
+    for (const subject of [...swarm.view().stacks.list(), ...swarm.view().services.list()]) {
+      const { verification } = subject
+      if (verification?.state !== 'open' || !changes.includes(verification.change)) continue
       const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck' }]
-      const object = { ...stack, verification: { ...stack.verification, troubles } }
-      backend.commit([{ kind: 'update', table: 'stacks', object }])
+      backend.commit([toChange({ ...subject, verification: { ...verification, troubles } })])
     }
     play()
   }
@@ -94,7 +87,7 @@ test.each([
   expect(err).toContain('to go back, run: tsswarm stack rollback shop')
 })
 
-test('--atomic rolls back what the managers keep', async () => {
+test('--atomic overrules a failure action that keeps the deployment', async () => {
   const swarm = await start()
   breakRoute(swarm)
 
@@ -102,7 +95,7 @@ test('--atomic rolls back what the managers keep', async () => {
   const { code, err } = await deploy(swarm, keys, '--atomic')
 
   expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
-  expect(err).toContain('the previous state was restored')
+  expect(err).toContain('revision 1 was restored')
   expect(err).not.toContain('did not roll')
 })
 
@@ -164,35 +157,82 @@ test.each([[[]], [['--atomic']]])(
   },
 )
 
+test('the timeout of an atomic deployment is a deadline that the managers keep', async () => {
+  const swarm = await start()
+
+  const flags = ['--atomic', '--timeout', '20s']
+  const { code, err } = await deploy(swarm, 'deploy: { update_config: { monitor: 1h } }', ...flags)
+
+  expect([code, readImage(swarm)], err).toEqual([1, 'web:1'])
+  expect(err).toContain('was not verified in time')
+})
+
+test('a rollback that does not work says so, also in the history', async () => {
+  const swarm = await start()
+  breakRoute(swarm, ['deployment', 'rollback'])
+
+  const { code, err } = await deploy(swarm, '')
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+  expect(err).toContain('the rollback to revision 1 has failed too: route shop.test fails: no luck')
+  expect(err).not.toContain('was restored')
+  const { out } = await swarm.cli.run('stack', 'history', '--no-trunc', 'shop')
+  expect(out).toMatch(/^3 .* failed +the rollback has failed: route shop.test/m)
+})
+
 test.each([
-  [0, false, 0, 'web:2'],
-  [0, true, 1, 'web:1'],
-  [CLUSTER_VERSION, false, 1, 'web:1'],
-])(
-  'with settings of version %i and a failing route (%s), a timeout during the watch exits with %i',
-  async (version, isFailing, code, image) => {
+  ['stack', 'shop'],
+  ['service', 'shop_web'],
+])('the rollback of a %s by hand is watched too', async (kind, name) => {
+  const swarm = await start()
+  await deploy(swarm, '')
+  breakRoute(swarm, ['rollback'])
+
+  const { code, err } = await swarm.cli.run(kind, 'rollback', name)
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+  expect(err).toContain(
+    `the rollback of ${kind} ${name} has failed: route shop.test fails: no luck`,
+  )
+})
+
+function update(swarm: StackSwarm, image: string, ...flags: readonly string[]): Promise<CliResult> {
+  return swarm.cli.run(
+    'service',
+    'update',
+    '--no-resolve-image',
+    '--image',
+    image,
+    ...flags,
+    'shop_web',
+  )
+}
+
+test.each([[[]], [['--update-parallelism', '2']]])(
+  'service update %j reports the same failure, and the old image can be stated again',
+  async (flags) => {
     const swarm = await start()
-    stateProduction(swarm, version)
-    await swarm.cli.run('network', 'create', '--ingress', '--driver', 'overlay', 'ingress')
-    const { backend } = swarm.cli
-    const play = backend.play.bind(backend)
-    const troubles = isFailing ? [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no' }] : []
-    backend.play = () => {
-      const [stack] = listRevisions(swarm.view(), 'shop')
-      if (stack?.verification?.state === 'open') {
-        const verification = { ...stack.verification, troubles, watchMs: 1e12 }
-        backend.commit([{ kind: 'update', table: 'stacks', object: { ...stack, verification } }])
-      }
-      play()
-    }
+    breakRoute(swarm)
 
-    const flags = ['--atomic', '--timeout', '30s', '--route', 'web=shop.test:80']
-    const result = await deploy(swarm, '', ...flags)
+    const { code, err } = await update(swarm, 'web:2', ...flags)
 
-    expect([result.code, readImage(swarm)], result.err).toEqual([code, image])
-    expect(result.err).toContain(code === 0 ? 'go on watching' : 'was not verified in time')
+    expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+    expect(err).toContain(
+      'the deployment of service shop_web has failed: route shop.test fails: no luck\nrevision 1 was restored',
+    )
+    expect(await update(swarm, 'web:1')).toMatchObject({ code: 0, err: '' })
   },
 )
+
+test('an explicit failure action keeps a failed service update', async () => {
+  const swarm = await start()
+  breakRoute(swarm)
+
+  const { code, err } = await update(swarm, 'web:2', '--update-failure-action', 'pause')
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:2'])
+  expect(err).toContain('did not roll the service back, because its failure_action asks to keep it')
+})
 
 test('a change of the leader right after a deployment does not fail it', async () => {
   const swarm = await start()

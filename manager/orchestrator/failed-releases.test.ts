@@ -18,7 +18,6 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { applyTo, cluster, node, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 import { handleWrite } from '../handlers.ts'
-import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { getState } from '../model/task.ts'
 
@@ -32,8 +31,8 @@ class Releases {
   replicas = 2
   update: Partial<UpdateConfig> = {}
 
-  constructor(clusterVersion = CLUSTER_VERSION) {
-    const clusters = [cluster({ clusterVersion, spec: { taskHistoryLimit: 5 } })]
+  constructor() {
+    const clusters = [cluster({ spec: { taskHistoryLimit: 5 } })]
     this.world = new Orchestration({ clusters, nodes: [node({ id: 'n1' })] })
     this.deploy('good')
   }
@@ -53,8 +52,13 @@ class Releases {
       .map(imageOf)
   }
 
-  deploy(image: string, seconds = 30): void {
-    const stackDeploy = { ...emptyStackDeploy, name: 'shop', services: [this.#specOf(image)] }
+  deploy(image: string, seconds = 45): void {
+    const stackDeploy = {
+      ...emptyStackDeploy,
+      name: 'shop',
+      services: [this.#specOf(image)],
+      keepsFailed: this.update.failureAction === 'rollback' ? [] : ['shop_web'],
+    }
     this.#send({ kind: 'stackDeploy', stackDeploy }, seconds)
   }
 
@@ -257,18 +261,5 @@ describe('the rollback target', () => {
     releases.deploy('other')
 
     expect(releases.target).toBe(image)
-  })
-
-  test('skips a paused update beside older managers, which get no new fields', () => {
-    const releases = new Releases(3)
-    releases.deploy('bad1')
-    releases.deploy('bad2')
-
-    expect(releases.target).toBe('good')
-    expect(releases.web).toMatchObject({ history: [], trial: undefined })
-    expect(listRevisions(releases.world.view, 'shop')[0]).toMatchObject({
-      history: [],
-      specVersions: [],
-    })
   })
 })

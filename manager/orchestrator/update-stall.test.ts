@@ -75,19 +75,6 @@ describe.each([
     expect(story.running()).toBe(3)
   })
 
-  test('an older agent that repeats a failed pull forever does not block the update', () => {
-    const story = new UpdateStory({ isPreparing: false }, isNewLeader)
-    for (const id of ['n1', 'n2', 'n3']) story.changeNode(id, { description: { version: 2 } })
-    const before = story.tasks('old')
-    story.update()
-    story.report(story.tasks('new')[0], 'preparing', { error: 'connection refused' })
-
-    story.advance(10 * MINUTE_MS)
-
-    expect(story.status()?.message).toMatch(/^update paused .*: connection refused$/)
-    expect(story.world.wantedOf('web')).toEqual(before)
-  })
-
   test('a long delay and a slow start of a new task do not count as a stall', () => {
     const update = { delayMs: 60 * MINUTE_MS }
     const story = new UpdateStory({ replicas: 2, maxUnavailable: 1, update }, isNewLeader)

@@ -7,7 +7,7 @@ import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyCanaryVerdict, emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyFileReference, emptyMount, emptyNetworkAttachment } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
-import { cluster, network, secret } from '../../test/build.ts'
+import { network, secret } from '../../test/build.ts'
 import { CanaryWorld, type Release } from '../../test/canary-world.ts'
 import { ADMIN } from '../model/access/access.ts'
 import { checkQuota } from '../model/access/quota.ts'
@@ -150,15 +150,6 @@ test('requests that do not fit the state of the canary are refused', () => {
   expect(() => shop.update('old', '10%')).toThrow('does not change what its tasks run')
   expect(() => shop.update('hang', '10%').run(5).promote()).toThrow('does not run yet')
   expect(() => shop.send({ kind: 'servicePause', servicePause })).toThrow('has a canary')
-})
-
-test('a canary needs cluster version 4', () => {
-  const shop = new CanaryWorld()
-  const [stored] = shop.world.view.clusters.list()
-  const object = cluster({ ...stored, clusterVersion: 3 })
-  shop.world.write([{ kind: 'update', table: 'clusters', object }])
-
-  expect(() => shop.update('new', '10%')).toThrow('needs cluster version 4')
 })
 
 test('a secret of the old version cannot be removed during a canary', () => {

@@ -16,7 +16,7 @@ import { pinned, TagWorld, type Wanted } from '../../test/tag-world.ts'
 import { findFollowedTagProblems } from '../problems/followed-tags.ts'
 
 function follow(wanted: Wanted = {}): TagWorld {
-  return new TagWorld({ prod: 'a1' }).deploy('app:prod@a1', wanted).run(10)
+  return new TagWorld({ prod: 'a1' }).deploy('app:prod@a1', wanted).run(40)
 }
 
 function listProblems({ world }: TagWorld) {
@@ -30,7 +30,7 @@ describe('a tag', () => {
 
     expect(shop.push('prod', 'a2').run(30).listRunning()).toEqual(['app:prod@a2', 'app:prod@a2'])
     expect(shop.web.history[0]?.changes[0]).toBe('followed')
-    shop.push('prod', 'bad').run(40).changeLeader().run(60)
+    shop.push('prod', 'bad').run(60).changeLeader().run(60)
     expect(shop.listRunning()).toEqual(['app:prod@a2', 'app:prod@a2'])
     expect(shop.status).toMatchObject({
       state: 'following',
@@ -46,7 +46,7 @@ describe('a tag', () => {
   test('services with one image share one request, and an idle following writes nothing', () => {
     const shop = follow()
     for (const name of ['shop_a', 'shop_b'])
-      shop.deploy('docker.io/library/app:prod@a1', { name }).run(10)
+      shop.deploy('docker.io/library/app:prod@a1', { name }).run(40)
     const { index } = shop.world.view
     shop.asked.length = 0
 
@@ -125,16 +125,19 @@ describe('a tag', () => {
     expect(shop.listRunning()).toEqual(['app:prod@a2', 'app:prod@a2'])
   })
 
-  test("a user's own broken update pauses as in any service", () => {
-    const shop = follow().push('prod', 'a2').run(30).push('prod', 'bad')
+  test("a user's own broken update is rolled back as in any service", () => {
+    const shop = follow().push('prod', 'a2').run(60).push('prod', 'bad')
 
     shop.deploy('app:prod@bad').run(60)
 
-    expect(shop.web.updateStatus?.state).toBe('paused')
+    expect(shop.image).toBe('app:prod@a2')
   })
 
   test('a rollback to a spec from before the label keeps the following', () => {
-    const shop = follow({ follow: undefined }).push('prod', '1bad').deploy('app:prod@1bad').run(30)
+    const shop = follow({ follow: undefined })
+      .push('prod', '1bad')
+      .deploy('app:prod@1bad', { isKept: true })
+      .run(30)
 
     shop.push('prod', '2bad').run(60)
 
@@ -148,7 +151,7 @@ describe('a range', () => {
 
   test('the highest tag in the range is deployed, and so is a new push to it', () => {
     const shop = start().push('1.9.0', 'a2').push('1.10.0', 'a3').push('2.0.0', 'a4').run(30)
-    shop.push('1.10.0', 'a5').run(30)
+    shop.push('1.10.0', 'a5').run(40)
 
     expect(shop.deployed).toEqual(['app:1.10.0@a3', 'app:1.10.0@a5'])
   })
@@ -161,9 +164,13 @@ describe('a range', () => {
   })
 
   test.each(['app:latest@a1', 'other:1.0.0@a1'])('a rollback to %s does not follow it', (old) => {
-    const shop = new TagWorld({ '1.2.0': '1bad' }).deploy(old, { follow: undefined }).run(10)
+    const shop = new TagWorld({ '1.2.0': '1bad' }).deploy(old, { follow: undefined }).run(40)
 
-    shop.deploy('app:1.2.0@1bad', range).run(30).push('1.3.0', '2bad').run(60)
+    shop
+      .deploy('app:1.2.0@1bad', { ...range, isKept: true })
+      .run(30)
+      .push('1.3.0', '2bad')
+      .run(60)
 
     expect([shop.image, shop.web.spec?.annotations?.labels.has(FOLLOW_LABEL)]).toEqual([old, false])
   })

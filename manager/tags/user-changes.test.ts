@@ -6,6 +6,7 @@ import { emptyCaller, emptyStackRollback } from '../../proto/gen/control.ts'
 import { node } from '../../test/build.ts'
 import { WALL_MS } from '../../test/orchestration.ts'
 import { TagWorld, type Wanted } from '../../test/tag-world.ts'
+import { MANAGERS } from '../model/history/service-history.ts'
 import { handleStackRollback } from '../requests/stacks.ts'
 import { sortOldNodes } from '../restore/old-nodes.ts'
 import { listRestoreChanges } from '../restore/restored-state.ts'
@@ -16,12 +17,12 @@ const RANGE = { follow: '^1.2,interval=10s' }
 /** Returns a service that has followed its tag from the digest a1 over a2 to a3. */
 function followTag(): TagWorld {
   const shop = new TagWorld({ prod: 'a1' }).deploy('app:prod@a1').run(10)
-  return shop.push('prod', 'a2').run(30).push('prod', 'a3').run(30)
+  return shop.push('prod', 'a2').run(50).push('prod', 'a3').run(50)
 }
 
 function followRange(): TagWorld {
   const shop = new TagWorld({ '1.2.0': 'a1' }).deploy('app:1.2.0@a1', RANGE).run(10)
-  return shop.push('1.5.0', 'a5').run(30)
+  return shop.push('1.5.0', 'a5').run(50)
 }
 
 describe('pauses', () => {
@@ -72,8 +73,8 @@ describe('pauses', () => {
   test("the rollback of a failed commit neither pauses nor blames the following's image", () => {
     const shop = followRange()
     const { view, now, wallMs, random } = shop.world
-    const stackRollback = { ...emptyStackRollback, name: 'shop', revision: 1, commitRunId: 'run' }
-    const context = { now, wallMs, random, caller: emptyCaller, managers: [] }
+    const stackRollback = { ...emptyStackRollback, name: 'shop', revision: 1 }
+    const context = { now, wallMs, random, caller: emptyCaller, managers: [], author: MANAGERS }
     const request = { caller: emptyCaller, body: { kind: 'stackRollback', stackRollback } } as const
     const handled = handleStackRollback(view, stackRollback, context)
 
@@ -138,7 +139,7 @@ describe.each(['deploy', 'update'] as const)('a redeployment with %s', (send) =>
 
   test('does not bring a digest that has failed, and changes nothing', () => {
     const shop = followTag().deploy('app:prod@a3', { task: { placement: {} } })
-    shop.push('prod', 'bad').run(60)
+    shop.push('prod', 'bad').run(120)
     const { specVersion } = shop.web
     const platforms = [{ os: 'linux', architecture: 's390x' }]
 

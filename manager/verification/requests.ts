@@ -19,7 +19,12 @@ import { getRouteKey } from '../../rules/routes/route.ts'
 import { isFollowedUpdate } from '../model/following/tag-failures.ts'
 import { findTagSettings } from '../model/following/tag-settings.ts'
 import { FRESH_MS, judgeService, type Moment } from '../model/history/result.ts'
-import { isStack, listServices, type Subject } from '../model/history/verification.ts'
+import {
+  findLastVerification,
+  isStack,
+  listServices,
+  type Subject,
+} from '../model/history/verification.ts'
 import { isJob } from '../model/mode.ts'
 import { listRoutes } from '../model/routes/routes.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
@@ -170,8 +175,9 @@ export function openForService(write: Write, service: Service): Service | undefi
   const isBack = isRollback(findCurrentStatus(service))
   const isNew = isChanged(write, service)
   if (!isNew && !isBack && prior?.state === 'open') return undefined
-  const isCurrent = (old?.trial?.startedClusterMs ?? 0) <= (prior?.startedClusterMs ?? 0)
-  const unproven = isNew && !isBack && isCurrent ? findUnproven(write, prior) : undefined
+  const last = old && findLastVerification(write.before, old)
+  const isCurrent = (old?.trial?.startedClusterMs ?? 0) <= (last?.startedClusterMs ?? 0)
+  const unproven = isNew && !isBack && isCurrent ? findUnproven(write, last) : undefined
   const services = listServices(write.after, service)
   const were = services.flatMap(({ id }) => write.before.services.get(id) ?? [])
   // A new service replaces nothing that worked, so only routes are a reason to watch it.
@@ -180,7 +186,8 @@ export function openForService(write: Write, service: Service): Service | undefi
     : listRoutes(write.after, service.spec).length > 0
   const opened = open(write, { were, services, changed: [service], isWatched, prior, unproven })
   if (isBack) return withOwn(write, service, asRollback(opened, prior))
-  const formerRevision = unproven?.formerRevision || service.previousSpecVersion
+  // The verification of a stack names a revision of the stack, which says nothing here.
+  const formerRevision = (last === prior && unproven?.formerRevision) || service.previousSpecVersion
   const obstacle = findObstacle(service, { isFirst: old === undefined, isNew })
   return withOwn(write, service, { ...opened, formerRevision, obstacle })
 }

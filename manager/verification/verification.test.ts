@@ -3,20 +3,27 @@
  * handlers and control loops. An image's name says what its tasks do: `crash` fails after 3 s,
  * `dying` after 20 s, and `error` answers each probe with 500. `blank` answers 404.
  */
-import { beforeEach, expect, test } from 'vitest'
+
+import { beforeEach, describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
-import { emptyRouteVerdict, emptyStackDeploy, type StackDeploy } from '../../proto/gen/control.ts'
+import {
+  emptyRouteVerdict,
+  emptyServiceUpdate,
+  emptyStackDeploy,
+  type StackDeploy,
+} from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import type { Task } from '../../proto/gen/objects.ts'
+import type { Service, Task } from '../../proto/gen/objects.ts'
 import { emptyMount, type ServiceSpec } from '../../proto/gen/specs.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { type Part, service } from '../../test/build.ts'
 import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
 import { countOf, routerNode } from '../../test/routed-objects.ts'
 import { listStackHistory } from '../model/history/stack-history.ts'
-import { judgeVerification } from '../model/history/verification.ts'
+import { judgeVerification, listOwnVerifications } from '../model/history/verification.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
 import { getState } from '../model/task.ts'
 import { Reporter } from '../notify/reporter.ts'
@@ -494,4 +501,140 @@ test.each([1, 10, 25])('a leader that begins after %i s knows of the lost page t
   leader = newLeader()
   run(120)
   expect([readImages()['web'], read()?.reason]).toEqual(['old', expect.stringContaining('404')])
+})
+
+/** Changes one service alone, as `service update` and Docker's clients do. */
+function change(key: string, edit: (spec: ServiceSpec) => ServiceSpec): void {
+  const { id, meta, spec } = getService(key)
+  const request = { id, version: meta?.version ?? 0, spec: edit(defined(spec, 'the spec')) }
+  shop.send({ kind: 'serviceUpdate', serviceUpdate: { ...emptyServiceUpdate, ...request } })
+}
+
+function update(key: string, image: string, more: Partial<ServiceSpec> = {}): void {
+  change(key, ({ task, ...spec }) => ({
+    ...spec,
+    task: task?.container && { ...task, container: { ...task.container, image } },
+    ...more,
+  }))
+}
+
+function scale(key: string, replicas: number): void {
+  change(key, (spec) => ({ ...spec, mode: { kind: 'replicated', replicated: { replicas } } }))
+}
+
+function getService(key: string): Service {
+  return defined([...shop.world.view.services.by('name', `shop_${key}`)][0], 'the service')
+}
+
+function readOwn(key: string) {
+  return [...listOwnVerifications(getService(key)).values()]
+}
+
+describe('the change of one service', () => {
+  test.each(
+    ['crash', 'dying', 'error'].flatMap((image) => ['web', 'app'].map((key) => [image, key])),
+  )('to "%s" in %s gets the verdict and the reason of a deployment', (image, key) => {
+    deploy({ web: 'old', app: 'old', [key]: image })
+    run(120)
+    const { reason } = defined(read(), 'the verification')
+
+    update(key, image)
+    run(120)
+
+    expect(readImages()).toEqual({ web: 'old', app: 'old' })
+    expect(readOwn(key)).toMatchObject([
+      { change: 'rollback', state: 'passed' },
+      { change: 'deployment', state: 'failed', reason },
+    ])
+    expect(getService(key).updateStatus?.state).toBe('rollback-completed')
+    expect(getService(key).history[1]?.result).toBe('failed')
+    expect(listTitles()).toEqual([ROLLED_BACK, ROLLED_BACK])
+    expect(listProblems()).toContainEqual(
+      expect.stringContaining(`service shop_${key} has failed, and was`),
+    )
+  })
+
+  test.each([1, 10, 25, 33])('is rolled back by a leader that begins after %i s', (seconds) => {
+    update('app', 'error')
+    run(seconds)
+    shop.world.changeLeader()
+    leader = newLeader()
+    run(45 - seconds)
+    expect(readImages()).toEqual({ web: 'old', app: 'old' })
+  })
+
+  test('goes back behind an unproven one, and keeps a scaling', () => {
+    update('app', 'error')
+    run(12)
+    change('app', (spec) => ({ ...spec, task: spec.task && { ...spec.task, forceUpdate: 1 } }))
+    run(12)
+    scale('app', 2)
+    run(90)
+
+    expect(listRunning().map(imageOf)).toEqual(['old', 'old', 'old'])
+    expect(readOwn('app').map(({ state }) => state)).toEqual(['passed', 'failed', 'replaced'])
+  })
+
+  test.each([
+    ['pause', 'crash'],
+    ['continue', 'crash'],
+    ['rollback', 'old'],
+  ] as const)('follows the explicit failure action %s', (failureAction, image) => {
+    update('app', 'crash', { update: { ...DEFAULT_UPDATE, failureAction } })
+    run(90)
+
+    expect([readImages()['app'], readOwn('app').at(-1)?.state]).toEqual([image, 'failed'])
+    expect(readOwn('app')).toHaveLength(image === 'old' ? 2 : 1)
+  })
+
+  test('keeps a database that has started, if only a route fails', () => {
+    deploy({ db: 'v1' })
+    run(60)
+    update('db', 'v2')
+    update('app', 'error')
+    run(120)
+
+    expect(readImages()).toEqual({ web: 'old', app: 'old', db: 'v2' })
+    expect(readOwn('db')[0]?.obstacle).toContain('converted')
+  })
+
+  test('is not rolled back again if its rollback fails, and that is reported', () => {
+    update('app', 'new')
+    run(2)
+    isBroken = true
+    run(150)
+
+    expect(readOwn('app').map(({ state }) => state)).toEqual(['failed', 'failed'])
+    expect(readImages()['app']).toBe('old')
+    expect(listTitles()).toContain('the rollback of stack shop has failed')
+    expect(listProblems()).toEqual(['the rollback of service shop_app has failed'])
+  })
+
+  test('ends without a rollback if the stack is deployed meanwhile', () => {
+    update('app', 'error')
+    run(10)
+    deploy({ web: 'old', app: 'new' })
+    run(90)
+
+    expect([readImages()['app'], readOwn('app')[0]?.state]).toEqual(['new', 'replaced'])
+  })
+
+  test('passes as soon as the tasks of a scaling run, and sends no message', () => {
+    scale('app', 3)
+    run(10)
+
+    expect([readOwn('app')[0]?.state, listTitles()]).toEqual(['passed', []])
+  })
+})
+
+test('the managers remove a new stack whose atomic deployment fails', () => {
+  shop.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })
+  deploy({ app: 'crash', db: 'v1' }, { request: { isAtomic: true } })
+  for (let second = 0; second < 60 && read()?.state !== 'failed'; second++) run(1)
+  run(2)
+  expect(listTitles()).toEqual(['the deployment of stack shop has failed'])
+
+  shop.world.advance(5_000)
+
+  expect(readImages()).toEqual({})
 })

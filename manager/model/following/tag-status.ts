@@ -8,6 +8,7 @@ import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, checkMay } from '../access/access.ts'
 import { checkGrants, listNeededGrants } from '../access/grants.ts'
+import { findLastVerification, hasEnded } from '../history/verification.ts'
 import { findStackName } from '../stacks.ts'
 import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../update-status.ts'
 import { findActiveRun, findBranch } from './branches.ts'
@@ -57,9 +58,11 @@ export function getTagStatus({ service, settings, following }: Followed): TagSta
 
 /** Returns whether a new image must wait. It may replace an update that has failed. */
 export function isBusy(view: View, service: Service): boolean {
-  // A commit is judged by the tasks that it has started.
+  // A commit is judged by the tasks that it has started, and each update gets a verdict of its own.
   const branch = findBranch(view, findStackName(service) ?? '')
   if (branch !== undefined && findActiveRun(branch)?.specVersions.has(service.id)) return true
+  const last = findLastVerification(view, service)
+  if (last && last.formerRevision > 0 && last.watchMs > 0 && !hasEnded(last)) return true
   const status = findCurrentStatus(service)
   const isHeld = isPaused(status) && hasReason(status, 'paused-on-request')
   return service.canary !== undefined || isUnderWay(status) || isHeld
