@@ -54,7 +54,7 @@ function follow(backend: TestBackend): (wallMs?: number) => OverviewLine | undef
   return (wallMs = 0) => {
     const view = backend.store.view()
     feed.noteProblems(backend.listProblems(ADMIN))
-    const text = feed.take({ view, explain: newTaskErrors(view, wallMs) }, backend.local(), wallMs)
+    const text = feed.take({ view, explain: newTaskErrors(view) }, backend.local(), wallMs)
     return text === undefined ? undefined : JSON.parse(text)
   }
 }

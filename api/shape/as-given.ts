@@ -9,9 +9,6 @@ const WORDS =
   /\.Mounts\.\d+\.(?:Consistency|BindOptions\.Propagation|VolumeOptions\.DriverConfig\.Name)$/
 const ROUNDED = /\.(?:Retries|HeartbeatPeriod|NodeCertExpiry)$/
 
-/** The first cluster version whose managers can store the values. */
-export const GIVEN_VALUES_SINCE = 5
-
 /** Compares a valid request with the JSON of its spec. Returns both values for each path. */
 export function* listAsGiven(
   given: unknown,

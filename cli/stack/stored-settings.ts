@@ -3,7 +3,6 @@ import type { StoredEnv } from '../../lib/compose/read-file.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import type { StackSettingsJson } from '../../rules/api/stack-settings.ts'
 import { toStoredEnv } from '../../rules/stack/stored-env.ts'
-import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 
 export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Preview'> & {
@@ -41,15 +40,5 @@ export async function fetchSettings(
     if (hasVariables)
       world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
     return { Routes: [], Services: [], env: new Map(), envRevision: 0 }
-  }
-}
-
-/** Returns whether the safeguards apply. Every caller may ask, and an older daemon has none. */
-export async function fetchSafeguards(client: Client): Promise<boolean> {
-  try {
-    return (await client.ask('GET /safeguards', {})).Enabled
-  } catch (error) {
-    if (isCode(error, 'not-found')) return false
-    throw error
   }
 }
