@@ -1,7 +1,57 @@
-/** Writes into the services of an older release what they had by default. */
+/**
+ * Writes into the services of an older release what they had by default: the order stop-first, and
+ * the reach of a swarm with open ports. Every stored copy of a spec gets the same reach. So no task
+ * becomes outdated, no stack looks changed, and a rollback restores what ran.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import { isHeldBack } from '../../manager/model/cluster-version.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import type { ServiceSpec, TaskSpec } from '../../proto/gen/specs.ts'
+import { REACHABLE } from '../../rules/swarm-ports.ts'
 
-export function migrateServices(_view: View): readonly Change[] {
-  return []
+export function migrateServices(view: View): readonly Change[] {
+  const wasOpen = isHeldBack(view, 'closed-ports')
+  const stopsFirst = isHeldBack(view, 'start-first')
+  const changes: Change[] = []
+  for (const service of view.services.list()) {
+    const object = { ...(wasOpen ? openService(service) : service), stopsFirst }
+    if (!isEqual(object, service)) changes.push({ kind: 'update', table: 'services', object })
+  }
+  if (!wasOpen) return changes
+  // The tasks of a service share one spec, in memory and in the log.
+  const opened = new Map<TaskSpec | undefined, TaskSpec | undefined>()
+  for (const task of view.tasks.list()) {
+    const spec = opened.get(task.spec) ?? openTask(task.spec)
+    opened.set(task.spec, spec)
+    if (spec !== task.spec)
+      changes.push({ kind: 'update', table: 'tasks', object: { ...task, spec } })
+  }
+  for (const stack of view.stacks.list()) {
+    const object = { ...stack, services: stack.services.map(openSpec) }
+    if (!isEqual(object, stack)) changes.push({ kind: 'update', table: 'stacks', object })
+  }
+  return changes
+}
+
+function openService(service: Service): Service {
+  const { spec, previousSpec, history } = service
+  return {
+    ...service,
+    spec: spec && openSpec(spec),
+    previousSpec: previousSpec && openSpec(previousSpec),
+    history: history.map((entry) => ({ ...entry, spec: entry.spec && openSpec(entry.spec) })),
+  }
+}
+
+function openSpec(spec: ServiceSpec): ServiceSpec {
+  return { ...spec, task: openTask(spec.task) }
+}
+
+function openTask(spec: TaskSpec | undefined): TaskSpec | undefined {
+  const container = spec?.container
+  if (spec === undefined || container === undefined) return spec
+  if (REACHABLE.every((name) => container.reach.includes(name))) return spec
+  return { ...spec, container: { ...container, reach: REACHABLE, inheritsReach: true } }
 }

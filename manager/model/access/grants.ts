@@ -139,7 +139,8 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     // A log driver that sends logs to a server requires an extra permission. The driver runs as
     // root on the node, and its options can point it at any server and any file.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
-    ...container.reach,
+    // Whoever could deploy or enter the service before an upgrade still can.
+    ...(container.inheritsReach ? [] : container.reach),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
     ...container.mounts.flatMap(listMountGrants),
