@@ -22,7 +22,6 @@ export function listMountWarnings(
   view: View,
   services: readonly Service[],
   listImagePaths: (service: Service) => readonly string[],
-  _before?: View,
 ): readonly string[] {
   const running = services.filter(({ spec }) => {
     const mode = spec?.mode

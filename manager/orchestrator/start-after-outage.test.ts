@@ -36,7 +36,7 @@ test.each([
     world.changeLeader()
     world.advance(LONG_MS)
     expect(startedOf(world, 'web')).toEqual([])
-    expect(newTaskErrors(world.view, 0)(newest(world, 'web')).status?.error).toBe(
+    expect(newTaskErrors(world.view)(newest(world, 'web')).status?.error).toBe(
       'waits for db to be healthy',
     )
     run(world, 'db')
