@@ -31,7 +31,9 @@ export class AutoscaleWorld {
   readonly #random = newSeededRandom('load')
 
   constructor(settings: string, release: Release = {}) {
-    const nodes = NODES.map((id) => node({ id, description: { hostname: id, router: {} } }))
+    const nodes = NODES.map((id) =>
+      node({ id, description: { hostname: id, router: { error: '' } } }),
+    )
     const labels = { [AUTOSCALE_LABEL]: settings }
     this.shop = new CanaryWorld({ replicas: 1, labels, ...release }, { nodes }).run(31)
     this.counts.push(this.replicas)

@@ -40,7 +40,6 @@ export function holder(
     status: { state: 'ready', addr: '10.0.0.1', ...part.status },
     description: {
       hostname: id,
-      version: 4,
       imagePort: 2_377,
       loadedImages: images.filter(({ name }) => name !== ''),
       imageCopies: images.filter(({ name }) => name === ''),

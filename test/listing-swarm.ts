@@ -1,5 +1,5 @@
 /**
- * A `VolumeSwarm` whose nodes list their copies, as those of cluster version 5 do. Each job that
+ * A `VolumeSwarm` whose nodes list their copies. Each job that
  * succeeds changes its node's list.
  */
 import { MINUTE_MS } from '../lib/clock.ts'

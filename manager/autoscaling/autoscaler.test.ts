@@ -241,7 +241,10 @@ test('a service grows but does not shrink while its update is paused', () => {
 test('an update that tasks without room have paused can go on once the load is over', () => {
   const world = new AutoscaleWorld(REQUESTS, {
     task: { placement: { maxReplicas: 2 } },
-    spec: { disruptionBudget: { maxUnavailable: 1 } },
+    spec: {
+      disruptionBudget: { maxUnavailable: 1 },
+      update: { parallelism: 1, monitorMs: 5_000, failureAction: 'pause' },
+    },
   })
   const { shop } = world.run(60, 100)
   shop.deploy('new')

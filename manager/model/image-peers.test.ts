@@ -5,13 +5,11 @@
  * - The lookup of a loaded image by its name.
  */
 import { expect, test } from 'vitest'
-import { parseReference } from '../../lib/docker/image-reference.ts'
 import { emptyLoadedImage, type Node, type Task } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { node, storeWith, task } from '../../test/build.ts'
 import type { View } from '../store/view.ts'
 import { findImageReader, listImagePeers } from './image-peers.ts'
-import { ImageHolders } from './images/holders.ts'
 
 const DIGEST = `sha256:${'ab'.repeat(32)}`
 const IMAGE = `shop:7@${DIGEST}`
@@ -143,19 +141,4 @@ test('a node may read the images of its own tasks only', () => {
   expect(findImageReader(view, 'n1', 'api:1')).toEqual({ allowed: true, credentials: false })
   expect(findImageReader(view, 'removed', IMAGE)).toEqual({ allowed: false, credentials: false })
   expect(findImageReader(view, 'n1', '')).toEqual({ allowed: false, credentials: false })
-})
-
-test('among older nodes, a name resolves to the image loaded on managers, or else on workers', () => {
-  const other = { ...LOADED, digest: `sha256:${'cd'.repeat(32)}` }
-  const worker = newNode('n1', { description: { loadedImages: [other] } })
-  const member = { raftId: 1, nodeId: 'n2', addr: '10.0.0.2:2377' }
-  const manager = newNode('n2', { member, description: { loadedImages: [LOADED] } })
-  const second = newNode('n3', { description: { loadedImages: [LOADED] } })
-  const find = (...nodes: readonly Node[]) =>
-    new ImageHolders(storeWith({ nodes }).view()).find(parseReference('shop:7'))
-
-  expect(find(worker, manager)).toMatchObject({ image: LOADED, node: { id: 'n2' } })
-  expect(find(worker)).toMatchObject({ image: other })
-  expect(find(worker, second)).toBe('ambiguous')
-  expect(find(newNode('n4'))).toBeUndefined()
 })

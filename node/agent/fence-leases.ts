@@ -53,11 +53,6 @@ export class FenceLeases {
     this.#write(leases)
   }
 
-  /** Shows the keeper that the leases belong to the state that the agent has just saved. */
-  confirm(): void {
-    if (this.#leases?.length) this.#write(this.#leases)
-  }
-
   /** Returns the exit, with a note if the keeper has caused it. */
   explain(exit: Exit): Exit {
     return this.#options.files.wasStopped(exit.taskId) ? { ...exit, isFenced: true } : exit

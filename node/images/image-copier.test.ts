@@ -20,7 +20,7 @@ test('the leader asks one node at a time, and the next one after a failure', asy
   await vi.advanceTimersByTimeAsync(MINUTE_MS)
 
   view = storeWith({
-    clusters: [cluster({ clusterVersion: 4 })],
+    clusters: [cluster()],
     nodes: [holder('w1', [buildOf(1)]), holder('w2'), holder('m1')],
     services: [userOf(1)],
   }).view()

@@ -16,7 +16,10 @@ import { newStreamPair } from '../io/stream-pair.ts'
 import { RouteCollector } from './route-collector.ts'
 
 async function newWorld() {
-  const nodes = [node({ id: 'router', description: { router: {} } }), node({ id: 'old' })]
+  const nodes = [
+    node({ id: 'router', description: { router: { error: '' } } }),
+    node({ id: 'old' }),
+  ]
   const shop = new CanaryWorld({}, { nodes }).update('new', '10%,promote=auto').run(2)
   const streams = new Map<string, ClientStream<ToContainer, FromContainer>>()
   const leader = { isLeading: false, verdicts: [] as CanaryVerdict[] }
