@@ -28,5 +28,5 @@ export function findProgram({ spec }: Task): Program | undefined {
 export function observeProgram(task: Task, ageMs: number): Observation {
   const program = findProgram(task)
   if (program === undefined) return NOTHING_OBSERVED
-  return { ...NOTHING_OBSERVED, ports: ageMs >= program.listensMs ? [PORT] : [], localPorts: [] }
+  return { ports: ageMs >= program.listensMs ? [PORT] : [], localPorts: [] }
 }
