@@ -124,7 +124,7 @@ OPTIONS = dict(
     healthcheck=Healthcheck(test=["CMD", "true"], interval=1_000_000_000),
     resources=Resources(mem_limit=64 * 2**20, cpu_reservation=10_000_000),
     restart_policy=RestartPolicy(condition="on-failure", max_attempts=3),
-    update_config=UpdateConfig(parallelism=1, monitor=1_000_000_000, order="start-first"),
+    update_config=UpdateConfig(parallelism=1, monitor=1_000_000_000, order="stop-first"),
     endpoint_spec=EndpointSpec(mode="vip", ports={8098: 80}),
 )
 web = client.services.create("web:1", **OPTIONS)
