@@ -3,7 +3,7 @@
  * shows. The task lists are scripted.
  */
 import { describe, expect, test } from 'vitest'
-import type { Json } from '../../lib/json/json.ts'
+import { type Json, setAt } from '../../lib/json/json.ts'
 import { ScriptedDaemon } from '../../test/cli-world.ts'
 import { findLastError } from './attempts.ts'
 import { newWatch, progressOf } from './progress.ts'
@@ -147,7 +147,7 @@ describe('the wait for a service', () => {
 
   test.each(['set up', 'moved', 'backed up'])('waits while a volume is being %s', (step) => {
     const err = `no suitable node (volume data is being ${step})`
-    const waiting = task({ state: 'pending', err })
+    const waiting = setAt(task({ state: 'pending', err }), ['Status', 'WaitsForVolume'], true)
 
     expect(
       endsOf(

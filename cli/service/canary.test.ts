@@ -78,7 +78,7 @@ test('update returns when a manual canary serves, and promote finishes the relea
 
 test.each([
   ['', 0, 'shop_web: converged'],
-  ['the canary failed 9 of 10 requests', 1, 'previous settings (the canary failed 9 of 10'],
+  ['the canary failed 9 of 10 requests', 1, 'rolled back because the canary failed 9 of 10'],
 ])('stack deploy waits for the verdict "%s"', async (failure, code, text) => {
   const swarm = await start()
   const canary = 'share: 10%, promote: auto, observe: 90s, requests: 50'
@@ -126,7 +126,7 @@ test("the error of an earlier task does not explain a canary's failed requests",
   await awaitCanary(swarm)
   await judge(swarm, 'the canary failed 9 of 10 requests')
 
-  expect((await updated).err).toMatch(/9 of 10 requests\)\n$/)
+  expect((await updated).err).toMatch(/9 of 10 requests\nrevision 1 was restored\n$/)
 })
 
 test.each([

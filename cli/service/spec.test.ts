@@ -19,7 +19,6 @@ const RESTART = { Condition: 'any', Delay: 5e9 }
 const UPDATE = {
   Parallelism: 1,
   Delay: 0,
-  FailureAction: 'pause',
   Monitor: 5e9,
   MaxFailureRatio: 0,
 }

@@ -94,7 +94,7 @@ export async function awaitVerdict(
   if (shown.status === 'fulfilled' && shown.value.isInterrupted) throw newUnverified(changed)
   const seen = shown.status === 'rejected' ? messageOf(shown.reason) : undefined
   const endMs = seen && !isAtomic ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
-  const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen }, (each) => each)
+  const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen })
   if (last === 'interrupted') throw newUnverified(changed)
   if (last?.State === 'failed') throw await explain(wait, last, seen)
   const isOpen = last?.State === 'open'
@@ -144,22 +144,22 @@ function newUnverified({ kind, name }: Changed): SwarmError {
   )
 }
 
-/** Shows what the managers wait for. `pick` chooses the verdict on the change or on its rollback. */
+/** Shows what the managers wait for. It waits for the verdict on the change, or on its rollback. */
 async function awaitEnd(
   wait: Wait,
-  pick: (verification: VerificationJson) => VerificationJson['Rollback'],
+  isOfRollback = false,
 ): Promise<VerificationJson | 'interrupted' | undefined> {
   const { world, isQuiet, endMs, changed } = wait
+  const label = `${isOfRollback ? 'rollback of ' : ''}${changed.kind} ${changed.name}`
   const interrupted = new AbortController()
   const release = world.onInterrupt(() => interrupted.abort())
   const display = isQuiet ? () => undefined : newDisplay(world)
   try {
     const last = await poll(wait, interrupted.signal, (verification) => {
-      const { State, Reason = '' } = pick(verification) ?? {}
+      const { State, Reason = '' } = (isOfRollback ? verification.Rollback : verification) ?? {}
       const text =
         State === 'passed' || State === 'replaced' ? ENDS[State] : State === 'open' ? Reason : ''
-      if (text !== '')
-        display(new Map([['verdict', `${changed.kind} ${changed.name}: ${escapeLine(text)}`]]))
+      if (text !== '') display(new Map([['verdict', `${label}: ${escapeLine(text)}`]]))
       return State !== 'open' || world.nowMs() > endMs
     })
     return interrupted.signal.aborted ? 'interrupted' : last
@@ -191,7 +191,6 @@ function newLook(
   { kind, name, revision, before = Infinity }: Changed,
 ): Wait['look'] {
   let number = revision
-  let removed: Seen | undefined
   return async () => {
     const asked =
       kind === 'stack'
@@ -209,9 +208,7 @@ function newLook(
       )
     )?.Revision
     const { Revision = 0, Verification } = verified.find((each) => each.Revision === number) ?? {}
-    const found = Verification && { ...Verification, Revision }
-    if (found?.RemovesStack) removed = found
-    return found ?? removed
+    return Verification && { ...Verification, Revision }
   }
 }
 
@@ -256,7 +253,7 @@ async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<re
       ...(failed.CanGoBack ? [`to go back, run: tsswarm ${kind} rollback ${name}`] : []),
     ]
   world.warn(`the deployment failed, so the managers roll ${kind} ${name} back`)
-  const last = await awaitEnd(wait, ({ Rollback }) => Rollback)
+  const last = await awaitEnd(wait, true)
   const { State, Reason = '' } = (last !== 'interrupted' && last?.Rollback) || {}
   return State === 'failed'
     ? [`the rollback to revision ${restored} has failed too: ${escapeLine(Reason)}`]

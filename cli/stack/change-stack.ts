@@ -12,6 +12,8 @@ import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
+type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
+
 /**
  * Sends the request that changes a stack, and prints the changes. Unless `--detach` was given, it
  * then waits for the services. Invalid flags are refused before the request is sent.
@@ -19,7 +21,7 @@ import { waitForStack } from './wait-for-stack.ts'
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   send: () => Promise<StackChanges>,
-  { isRollback = false }: { readonly isRollback?: boolean } = {},
+  { isRollback = false, isAtomic = false }: Kind = {},
 ): Promise<void> {
   const timeoutMs = readTimeoutMs(flags)
   const reply = await send()
@@ -40,7 +42,7 @@ export async function changeStack(
       await waitForChange({ world, client }, reply, {
         ...rest,
         isRollback,
-        isAtomic: flags.has('atomic'),
+        isAtomic,
       })
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)

@@ -207,10 +207,12 @@ describe('stack', () => {
     const failed = await deploy('--atomic')
 
     expect(failed.code).toBe(1)
-    expect(failed.err).toContain('the previous state was restored')
+    expect(failed.err).toMatch(
+      /shop_web does not start: no suitable node.*\nrevision 2 was restored/,
+    )
     const image = ['Spec', 'TaskTemplate', 'ContainerSpec', 'Image']
     expect(textAt(await find('service/shop_db'), ...image)).toBe('one')
-    expect((await deploy('--atomic', '--detach')).code).toBe(125)
+    expect((await deploy('--atomic', '--no-rollback')).code).toBe(125)
   })
 
   test('plans name the nodes of new tasks, or the reason why they would wait', async () => {

@@ -125,7 +125,7 @@ export async function deployStack(
     const { printPlan } = await import('./print-plan.ts')
     return printPlan(given, withBuilds(await send(), built))
   }
-  await changeStack(given, send)
+  await changeStack(given, send, { isAtomic: flags.has('atomic') })
   await follow()
   const routed = objects.Services.filter((spec) => isRouted(labelsAt(spec, 'Labels')))
   const remembered = [...stored.Routes, ...(readRouteFlags(flags)?.Add ?? [])]

@@ -20,15 +20,16 @@ async function start(): Promise<StackSwarm> {
 /** From now on, the leader finds errors on a route as soon as such a change is verified. */
 function breakRoute(swarm: StackSwarm, changes: readonly string[] = ['deployment']): void {
   const { backend } = swarm.cli
-  const play = backend.play.bind(backend)
-  backend.play = () => {
+  const commit = backend.commit.bind(backend)
+  const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck' }]
+  backend.commit = (written) => {
+    commit(written)
     for (const subject of [...swarm.view().stacks.list(), ...swarm.view().services.list()]) {
       const { verification } = subject
-      if (verification?.state !== 'open' || !changes.includes(verification.change)) continue
-      const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck' }]
-      backend.commit([toChange({ ...subject, verification: { ...verification, troubles } })])
+      if (verification?.state !== 'open' || verification.troubles.length > 0) continue
+      if (changes.includes(verification.change))
+        commit([toChange({ ...subject, verification: { ...verification, troubles } })])
     }
-    play()
   }
 }
 

@@ -1,3 +1,7 @@
+/**
+ * Sends the leader's probes to a router, and takes their results. `manager/verification/route-watch.ts`
+ * chooses them, and `node/host/router/probes.ts` makes the requests.
+ */
 import type { Node } from '../../proto/gen/objects.ts'
 import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { CollectorOptions } from './node-followers.ts'

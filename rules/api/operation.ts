@@ -17,8 +17,6 @@ export type Operation = {
   readonly status?: number
   /** The errors by HTTP status, without those that every operation can return. */
   readonly refusals?: Readonly<Record<number, string>>
-  /** Keeps released clients working. A new operation must refuse unknown fields. */
-  readonly ignoresUnknownFields?: true
   readonly refusesUnknownParameters?: true
   /** The request is exempt from the usual timeout. */
   readonly isPatient?: true

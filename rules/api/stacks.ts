@@ -190,7 +190,6 @@ const ROLLBACK = {
 }
 const EDIT = {
   body: object({ File: text }, { Expect: integer, Prune: flag, LeaveVolumes }),
-  ignoresUnknownFields: true,
   reply: object({ ...PLAN, Revision, Notices: about(texts, 'such as unused keys') }, DETAILS),
   refusals: { 400: 'the file is invalid or too large, and the stack was not changed' },
 } as const
@@ -252,7 +251,6 @@ export const STACKS = {
     summary: 'Creates or changes all objects of a stack in one step',
     query: some({ plan: about(flag, 'only return what would change') }),
     body: DeploymentBody,
-    ignoresUnknownFields: true,
     reply: StackChanges,
     refusals: { 400: 'an object is invalid, and nothing was changed' },
   },

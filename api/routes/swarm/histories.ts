@@ -13,9 +13,10 @@ import {
   listChangedSince,
   listRevisions,
   listStackServices,
+  listTombstones,
 } from '../../../manager/model/stacks.ts'
 import type { View } from '../../../manager/store/view.ts'
-import type { Revision, Service } from '../../../proto/gen/objects.ts'
+import { emptyRevision, type Revision, type Service } from '../../../proto/gen/objects.ts'
 import type { RevisionJson } from '../../../rules/api/stacks.ts'
 import { type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
@@ -39,6 +40,13 @@ export const historyRoutes: readonly Route[] = [
     const services = listStackServices(view, name)
     const at = estimateMoment(view, services, api.wallMs())
     const history = listStackHistory(at, name)
+    const [removed] = history.length === 0 ? listTombstones(view, name) : []
+    const Verification = removed && findVerificationJson(at, removed, removed.verification)
+    // The stack is gone, and only this entry says why.
+    if (removed && Verification?.RemovesStack) {
+      const entry = { ...emptyRevision, number: removed.revision, result: 'failed' } as const
+      return answer([entry], undefined, () => ({ Restorable: false, Verification }))
+    }
     if (history.length + services.length === 0)
       throw new SwarmError('not-found', `nothing found in stack: ${name}`)
     const revisions = listRevisions(view, name)
