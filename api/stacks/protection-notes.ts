@@ -93,12 +93,8 @@ export function listEndingMounts(before: Side, later: Side): readonly string[] {
 export function listKeptSettings(before: Side, later: Side): readonly string[] {
   const isOfStack = later.services.some((service) => findStackName(service) !== undefined)
   return listVolumes(later).flatMap((volume) => {
-    const { given, chosen = [] } = volume.production ?? {}
-    // No file has to repeat what the production settings give.
-    const givenKeys = listLeftOut({ ...volume, settings: given })
-      .map(({ key }) => key)
-      .filter((key) => !chosen.includes(key === 'standbys' ? 'mirrors' : key))
-    const kept = listLeftOut(volume).filter(({ key }) => !givenKeys.includes(key))
+    // No file has to repeat a default.
+    const kept = listLeftOut({ ...volume, settings: volume.stated })
     const isChanged = !isEqual(findVolume(before.view, volume.name)?.declared, volume.declared)
     if (!(isOfStack || isChanged)) return []
     const overridden = listOverridden(volume).join(', ')

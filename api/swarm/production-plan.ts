@@ -2,11 +2,12 @@
 import { formatBytes } from '../../lib/amount.ts'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { getProduction } from '../../manager/model/production.ts'
-import { getUpdateConfig } from '../../manager/model/update-status.ts'
+import { getProduction, isProduction } from '../../manager/model/production.ts'
+import { listLacks } from '../../manager/model/survival/lacks.ts'
+import { lacksMirror } from '../../manager/model/volumes/protection.ts'
 import { findVolume, nameOfNodeId, needsConversion } from '../../manager/model/volumes/homes.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
-import { findMirrorObstacle, findMissingTool } from '../../manager/model/volumes/targets.ts'
+import { findMirrorObstacle } from '../../manager/model/volumes/targets.ts'
 import { planProduction } from '../../manager/requests/production/plan.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -39,47 +40,54 @@ export function describeProduction(
   const later = forecaster.forecastVolumes(draft.view, [...view.services.list()])
   const volumes = [...later.volumes.list()].toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const parts = [
-    request.isOn ? describeSwarm(view, later, schedule !== undefined) : describeEnd(view),
-    ...(request.isOn ? volumes.map((volume) => describeVolume(view, later, volume)) : []),
-    describeUpdates(view, later),
+    describeMirrors(view, later),
+    describeBackups(view, later, schedule !== undefined),
+    ...volumes.map((volume) => describeVolume(view, later, volume)),
   ]
   const join = (key: keyof Lines): readonly string[] =>
     parts.flatMap((part) => part[key].flatMap((line) => line || []))
   return { Changes: join('changes'), Warnings: join('warnings') }
 }
 
-function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
-  const { backupTo, timezone } = getProduction(later)
-  const own = getBackupSchedule(view).settings?.destination?.repository
-  const obstacle = findMirrorObstacle(later, '')
+function describeMirrors(view: View, later: View): Lines {
+  if (!isProduction(later)) {
+    const end = 'checkpoints end, and new volumes get no mirror; the present ones keep theirs'
+    return { changes: [], warnings: [isProduction(view) && end, ...listLacks(later)] }
+  }
   const nodes = [...later.nodes.list()]
+  const obstacle = findMirrorObstacle(later, '')
   const managers = nodes.filter(({ member }) => member !== undefined).length
   return {
     changes: [
-      !obstacle && 'each new volume gets a mirror on a second host, and grows with its data',
-      backupTo &&
-        `volumes are backed up to ${backupTo} every hour, or if that would stop their tasks, every night at 03:00 ${timezone || 'UTC'}`,
-      isScheduled && 'the swarm is backed up there too, every night and after each change',
-      !isScheduled &&
-        own &&
-        `the swarm keeps its backups to ${own}, and adds one after each change`,
+      !obstacle && 'each new volume gets a mirror on a second host and checkpoints, and grows with its data',
     ],
     warnings: [
       obstacle && `no volume can have a mirror, because ${obstacle}`,
+      ...listLacks(later).filter((lack) => !(obstacle && lack.endsWith(obstacle))),
       managers < 3 &&
         "with fewer than three managers, the loss of one stops all failovers: add managers with 'tsswarm machine add --manager HOST'",
-      backupTo === ''
-        ? "no volume is backed up: name a repository with 'tsswarm swarm update --production --backup-to REPOSITORY'"
-        : nodes.map((node) => findMissingTool(node, ['restic'])).find(Boolean),
-      findRepositoryKind(backupTo) === 'folder' &&
-        `${backupTo} is lost with its host, unless all hosts have mounted it from another machine`,
     ],
   }
 }
 
-function describeEnd(view: View): Lines {
-  const text = 'new volumes get no mirror and no backup; the present ones keep theirs'
-  return { changes: [], warnings: [getProduction(view).isOn && text] }
+function describeBackups(view: View, later: View, isScheduled: boolean): Lines {
+  const { backupTo, timezone } = getProduction(later)
+  const own = getBackupSchedule(view).settings?.destination?.repository
+  if (backupTo === '') {
+    const none = "the swarm has no address for backups: run 'tsswarm swarm update --backup-to REPOSITORY'"
+    return { changes: [], warnings: [none] }
+  }
+  return {
+    changes: [
+      `volumes are backed up to ${backupTo} every hour, or if that would stop their tasks, every night at 03:00 ${timezone || 'UTC'}`,
+      isScheduled && 'the swarm is backed up there too, every night and after each change',
+      !isScheduled && own && `the swarm keeps its backups to ${own}, and adds one after each change`,
+    ],
+    warnings: [
+      findRepositoryKind(backupTo) === 'folder' &&
+        `${backupTo} is lost with its host, unless all hosts have mounted it from another machine`,
+    ],
+  }
 }
 
 function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
@@ -97,6 +105,7 @@ function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
     is.mirrors > was.mirrors && `a mirror ${size}`,
     is.standbys > was.standbys && `a standby ${size}`,
     is.snapshots && !was.snapshots && `snapshots in a file system ${size}`,
+    was.checkpoints === false && is.checkpoints !== false && is.mirrors > 0 && 'checkpoints',
     isNewPlace && was.backup && 'its backups at the new destination',
     is.backup &&
       is.backup.everyMs !== was.backup?.everyMs &&
@@ -109,23 +118,11 @@ function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
       isCopied &&
         `volume ${name} is copied into a new file system on ${nameOfNodeId(later, nodeId)}, which stops its tasks once`,
       is.mirrors + is.standbys === 0 &&
-        !volume.production?.chosen.includes('mirrors') &&
+        isProduction(later) && lacksMirror(volume) &&
         `volume ${name} gets no second copy, because no two hosts that can run its tasks have the programs and the room for it`,
       is.backup?.stop &&
         !was.backup?.stop &&
         `volume ${name} cannot have snapshots, so each backup stops its tasks, and the first one begins now`,
     ],
-  }
-}
-
-function describeUpdates(view: View, later: View): Lines {
-  const changed = [...view.services.list()].filter(
-    (each) => getUpdateConfig(view, each).order !== getUpdateConfig(later, each).order,
-  )
-  const names = changed.map(({ spec }) => spec?.annotations?.name).sort()
-  const first = getProduction(later).isOn ? 'start the new task' : 'stop the old task'
-  return {
-    changes: [names.length > 0 && `updates of ${names.join(', ')} ${first} first`],
-    warnings: [],
   }
 }

@@ -1,5 +1,5 @@
 /** Sets up the mirrors and backups of a swarm that `init` or `machine add` creates. */
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import type { Invocation } from '../command.ts'
 import { Progress } from '../machine/progress.ts'
 import { Prompt, withPromptOnStderr } from '../prompt.ts'
@@ -45,7 +45,7 @@ export async function askForBackups(
       checkFile(answered, '', false)
       return { wish: answered, keys: await findKeySource(flags, world, backupTo)(prompt, say) }
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'cancelled') throw error
+      if (!isCode(error, 'invalid-argument')) throw error
       say(messageOf(error))
     }
   }

@@ -65,7 +65,7 @@ export function toSettings(
   const own = isNew ? new Intl.DateTimeFormat().resolvedOptions().timeZone : undefined
   return {
     // The daemons of the previous version know only the default.
-    Enabled: (isOn ?? present.Enabled) ? undefined : false,
+    Production: isOn === undefined ? 'unchanged' : isOn ? undefined : 'off',
     BackupTo: backupTo,
     Timezone: timezone ?? (own && isTimezone(own) ? own : undefined),
   }
@@ -90,12 +90,15 @@ export async function probe(client: Asker, BackupTo: string, Credentials: string
 /** Stores the settings without a question, so the swarm must have no services that they change. */
 export async function applyWish(session: Session, { wish, keys }: Backups): Promise<void> {
   const { client, progress } = session
-  const { isOn, backupTo, timezone, file } = wish
+  const { backupTo, timezone, file } = wish
+  const present = await client.ask('GET /production', {})
+  // To turn it on again would convert the volumes that an upgrade has left as they were.
+  const isOn = wish.isOn === present.Enabled ? undefined : wish.isOn
   if (!isOn && keys === '' && (backupTo ?? timezone ?? file.path) === undefined) {
     if (isOn === false) await client.ask('DELETE /production', {})
     return reportGaps(session)
   }
-  const settings = toSettings(wish, await client.ask('GET /production', {}))
+  const settings = toSettings({ ...wish, isOn }, present)
   const plan = await progress.during('swarm', 'setting up mirrors and backups', () =>
     client.ask('POST /production', { body: { ...settings, Credentials: keys } }),
   )

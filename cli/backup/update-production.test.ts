@@ -11,9 +11,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { getCluster } from '../../manager/ca/ca.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
 import { getProduction } from '../../manager/model/production.ts'
 import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
 import { node } from '../../test/build.ts'
@@ -25,6 +23,11 @@ import { readRecoveryFile } from './recovery-file.ts'
 const ON = 'swarm update --production --backup-to s3:s3.test/shop'
 const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'key' }
 const KEY_LINES = 'AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=key\n'
+const TERMINAL = {
+  makeRaw: () => () => undefined,
+  size: () => ({ width: 80, height: 24 }),
+  onResize: () => () => undefined,
+}
 
 let world: TokenWorld
 let cli: CliSwarm
@@ -57,7 +60,7 @@ const stored = () => getProduction(world.backend.store.view())
 
 test('it asks, tests the typed keys, writes a private file and waits for a backup', async () => {
   const makeRaw = vi.fn(() => () => undefined)
-  const terminal = { makeRaw, size: () => ({ width: 80, height: 24 }), onResize: makeRaw }
+  const terminal = { ...TERMINAL, makeRaw }
 
   const { code, out, err } = await run(ON, { env: {}, answer: 'y\nid\nkey\n', terminal })
 
@@ -164,15 +167,6 @@ test.each([true, false])('--backup-to alone leaves the mirrors as they are (%s)'
   expect(readRecoveryFile(file).credentials).toBe(KEY_LINES)
 })
 
-test('an address without mirrors waits for the end of an upgrade', async () => {
-  const object = { ...getCluster(world.backend.store.view()), clusterVersion: OLDEST_VERSION }
-  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
-
-  expect((await run('swarm update --backup-to /backups -y')).err).toContain(
-    "finish 'tsswarm upgrade'",
-  )
-})
-
 describe('init', () => {
   beforeEach(async () => {
     const { backend } = world
@@ -189,7 +183,7 @@ describe('init', () => {
     ['', { stdin: '/backups\n' }, true, ''],
     ['', { answer: '\n' }, true, ''],
     ['', { answer: 'sftp:me@nas:/b\n/backups\n' }, true, '/backups'],
-    ['', { answer: 's3:s3.test/shop\nid\nkey\n', env: {} }, true, 's3:s3.test/shop'],
+    ['', { answer: 's3:s3.test/shop\nid\nkey\n', env: {}, terminal: TERMINAL }, true, 's3:s3.test/shop'],
     [' --production', {}, true, ''],
     [' --production=false', {}, false, ''],
     [' --production=false --backup-to /backups', {}, false, '/backups'],

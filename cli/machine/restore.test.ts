@@ -116,17 +116,23 @@ function beInside(): void {
   backend.node = { ...backend.node, state: 'active', isManager: true, nodeId: 'node1' }
 }
 
+/** The host is in no swarm, and gets one with the defaults of a new swarm. */
+async function beNew(): Promise<void> {
+  await world.succeed('POST /tsswarm/v1/production', {})
+  beOutside()
+  backend.init = async () => {
+    beInside()
+    return 'node1'
+  }
+}
+
 const view = () => backend.store.view()
 
 describe('machine add', () => {
   const ADD = 'add new --context shop --backup-to s3:s3.test/shop'
 
   test('a wrong key leaves no swarm, and a second run ends with the file and a backup', async () => {
-    beOutside()
-    backend.init = async () => {
-      beInside()
-      return 'node1'
-    }
+    await beNew()
     env = { ...env, AWS_ACCESS_KEY_ID: 'wrong' }
 
     const refused = await run(`${ADD} --recovery-file ~/new`)
@@ -148,12 +154,7 @@ describe('machine add', () => {
     [' --production=false', { answer: '/backups\n' }, '/backups'],
     [' --production=false', {}, ''],
   ])('a new swarm%s with %j has its backups in "%s"', async (flag, options, backupTo) => {
-    await world.succeed('POST /tsswarm/v1/production', {})
-    beOutside()
-    backend.init = async () => {
-      beInside()
-      return 'node1'
-    }
+    await beNew()
 
     const { code, err } = await run(`add new --context shop${flag}`, options)
 
@@ -176,8 +177,8 @@ describe('machine add', () => {
   test('a swarm with services is left to swarm update, which asks', async () => {
     await world.deploy()
 
-    expect((await run(ADD)).err).toContain("run 'tsswarm swarm update --production'")
-    expect(getProduction(view()).isOn).toBe(false)
+    expect((await run(ADD)).err).toContain("flags to 'tsswarm swarm update'")
+    expect(getProduction(view()).backupTo).toBe('')
   })
 })
 

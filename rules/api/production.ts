@@ -1,6 +1,6 @@
 /** Declares the operations on the production settings of the swarm (docs/production.md). */
 import type { Operations } from './operation.ts'
-import { about, base64, flag, type Infer, object, some, text, texts } from './schema.ts'
+import { about, base64, choice, flag, type Infer, object, some, text, texts } from './schema.ts'
 
 export type ProductionJson = Infer<typeof ProductionJson>
 const ProductionJson = object(
@@ -14,7 +14,7 @@ const ProductionJson = object(
 
 export type ProductionPlanJson = Infer<typeof ProductionPlanJson>
 const ProductionPlanJson = object({
-  Changes: about(texts, 'what happens to the swarm, its volumes and its services'),
+  Changes: about(texts, 'what happens to the swarm and its volumes'),
   Warnings: about(texts, 'the protection that cannot be had, and the tasks that stop'),
 })
 
@@ -37,10 +37,10 @@ export const PRODUCTION = {
     id: 'enableProduction',
     permission: 'admin',
     summary:
-      'Turns mirrors and checkpoints on, and sets the repository of the backups. A text that is left out stays. This node first tests the destination.',
+      'Sets up mirrors, checkpoints and backups. A text that is left out stays. This node first tests the destination.',
     query,
     body: some({
-      Enabled: about(flag, 'false turns mirrors and checkpoints off; the default is true'),
+      Production: about(choice('on', 'off', 'unchanged'), 'mirrors and checkpoints; the default is "on"'),
       BackupTo: about(text, 's3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH'),
       Credentials: base64,
       Timezone: about(text, 'of the nightly backups'),
@@ -54,7 +54,7 @@ export const PRODUCTION = {
     id: 'disableProduction',
     permission: 'admin',
     summary:
-      'Turns mirrors and checkpoints off. Volumes keep their mirrors, and the backups go on.',
+      'Turns checkpoints and new mirrors off. Volumes keep their mirrors, and the backups go on.',
     query,
     reply: ProductionPlanJson,
     refusesUnknownParameters: true,

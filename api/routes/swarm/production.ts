@@ -3,9 +3,8 @@
  * them, because their destination receives every secret.
  */
 
-import { refusal } from '../../../lib/errors.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { checkUnscoped } from '../../../manager/model/access/access.ts'
-import { isHeldBack } from '../../../manager/model/cluster-version.ts'
 import { getProduction } from '../../../manager/model/production.ts'
 import { listLacks } from '../../../manager/model/survival/lacks.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
@@ -29,13 +28,14 @@ export const productionRoutes: readonly Route[] = [
   }),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
     const {
-      Enabled: isOn = true,
+      Production = 'on',
       BackupTo: backupTo = '',
       Credentials = '',
       Timezone: timezone = '',
     } = body
     const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))
-    return change(api, { isOn, backupTo, credentials, timezone }, plan)
+    const [isOn, onlyBackups] = [Production === 'on', Production === 'unchanged']
+    return change(api, { isOn, onlyBackups, backupTo, credentials, timezone }, plan)
   }),
   serve('DELETE /production', (api, _ask, { plan = false }) =>
     change(api, emptyProductionUpdate, plan),
@@ -48,18 +48,12 @@ async function change(
   isPlan: boolean,
 ): Promise<ProductionPlanJson> {
   const view = await api.backend.read('linearizable')
-  const { isOn, backupTo, credentials, timezone } = productionUpdate
-  const setsBackups = backupTo !== '' || timezone !== '' || credentials.length > 0
-  if (!isOn && setsBackups && isHeldBack(view, 'volume-defaults'))
-    throw refusal(
-      "backups without --production need the new version on all managers: finish 'tsswarm upgrade' first",
-      'failed-precondition',
-    )
   const plan = await api.backend.runPlan((forecaster) =>
     describeProduction(forecaster, view, productionUpdate, api.wallMs()),
   )
   if (isPlan) return plan
-  if (isOn || setsBackups) await probeProduction(api, view, productionUpdate)
+  // Turning mirrors off must work while the repository is away.
+  if (!isEqual(productionUpdate, emptyProductionUpdate)) await probeProduction(api, view, productionUpdate)
   await api.backend.write({ kind: 'productionUpdate', productionUpdate })
   return plan
 }

@@ -196,7 +196,9 @@ describe('a folder with data', () => {
       `note: web: ./data stays a bind mount of ${swarm.pathOf('data')} on the node`,
     )
     expect(swarm.listTaskIds()).toEqual(tasks)
-    await swarm.deploy(fileOf(volumes, 'pre_start: [{ command: a }]\n    init: true'))
+    // The hook never ends in this swarm, so the managers would roll the change back.
+    const stays = 'deploy: { update_config: { failure_action: pause } }'
+    await swarm.deploy(fileOf(volumes, `pre_start: [{ command: a }]\n    init: true\n    ${stays}`))
     const kept = { type: 'bind', bindCreateSource: false }
     expect(mountsOf()).toMatchObject([{ ...kept, source: swarm.pathOf('data') }, kept])
     expect(mountsOf('web-pre-start-1')).toMatchObject([{ ...kept, target: '/d' }])

@@ -52,7 +52,7 @@ export function readFilesAuthor(view: View, { filesAuthor, history }: Stack): Wr
   return filesAuthor ?? inferWriter(view, history[0]?.author ?? ADMIN.name)
 }
 
-/** An older leader has stored only an author's name. The token that has this name now counts. */
+/** Some revisions record only an author's name. The token that has this name now counts. */
 export function inferWriter(view: View, name: string): Writer {
   const token = [...view.tokens.list()].find((each) => each.name === name)
   const isAdmin = token === undefined ? name === ADMIN.name : token.role === 'admin'
@@ -106,7 +106,7 @@ export function toEnvWriters(variables: readonly StoredVariable[], writers: Writ
   return { limited }
 }
 
-/** In an older leader's revision, a value belongs to whoever brought it in, also before a rollback. */
+/** In a revision without writers, a value belongs to whoever brought it in, also before a rollback. */
 function inferWriters(
   view: View,
   author: string,

@@ -5,10 +5,11 @@ import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
-import { isProduction } from '../production.ts'
+import { hasBackupAddress } from '../production.ts'
 import { findLastingObstacle } from '../volumes/backup-checks.ts'
 import { FOLLOW_MS, getKnownWallMs, hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
+import { isTurnedOff } from '../volumes/stated-settings.ts'
 import type { Finding, Weakness } from './finding.ts'
 import type { Survey } from './survey.ts'
 
@@ -63,7 +64,7 @@ export function describeBackups(findings: readonly Finding[]): string {
 }
 
 function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | undefined {
-  const { name, settings, production, declared } = volume
+  const { name, settings, declared } = volume
   const { error, checkError, place, isOfOtherData } = volume.backups ?? emptyBackupStatus
   const found = (text: string, Command: string): Weakness => ({
     Kind: 'backup',
@@ -75,7 +76,7 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   const stop = wantsFileSystem(settings) ? '' : ' --backup-stop'
   const elsewhere = `${update} --backup-to REPOSITORY --password-secret SECRET`
   if (settings?.backup === undefined) {
-    if (!production?.chosen.includes('backup')) return found('has no backups', SET_DESTINATION)
+    if (!isTurnedOff(volume, 'backup')) return found('has no backups', SET_DESTINATION)
     return {
       ...found('has its backups turned off', `${elsewhere} --backup-interval 24h${stop}`),
       Compose: declared?.off.includes('backup')
@@ -94,7 +95,7 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (isOfOtherData) return found('has no backup of its present data', again)
   if (isBackupOverdue(volume, sight.wallMs)) return found('has an overdue backup', again)
   if (!hasOwnBackup(volume) || place !== 'own-disk') return undefined
-  const isGiven = isProduction(view) && declared?.backup?.destination === undefined
+  const isGiven = hasBackupAddress(view) && declared?.backup?.destination === undefined
   return found('has its backups on its own disk', isGiven ? SET_DESTINATION : elsewhere)
 }
 
@@ -111,7 +112,7 @@ export function judgeSwarmBackup({ view, sight }: Survey, volume: SwarmVolume): 
   const isKnown = (succeeded?.startedWallMs ?? 0) >= sinceWallMs || !volume.backups?.succeededWallMs
   if (succeeded !== undefined && isKnown && !isMisplaced) return {}
   const isDue = succeeded
-    ? isProduction(view) && sight.wallMs < sinceWallMs + FOLLOW_MS
+    ? hasBackupAddress(view) && sight.wallMs < sinceWallMs + FOLLOW_MS
     : !isScheduleOverdue(schedule, sight.wallMs)
   // A change of the leader ends a backup, and the next attempt usually succeeds.
   const isUnderWay = run !== undefined && failures <= 1

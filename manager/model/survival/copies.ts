@@ -20,6 +20,8 @@ import {
 import { findLinkFailure, hasCompleteMirror } from '../volumes/mirror-link.ts'
 import { getOutlook, type Outlook } from '../volumes/outlook.ts'
 import { planFailover } from '../volumes/promotion.ts'
+import { choosesCopies, isWithheld } from '../volumes/stated-settings.ts'
+import { lacksMirror } from '../volumes/protection.ts'
 import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeBackups, judgeSwarmBackup } from './backups.ts'
 import {
@@ -33,7 +35,7 @@ import {
   toConstraintRemoval,
   type Weakness,
 } from './finding.ts'
-import { judgePoints } from './points.ts'
+import { judgePoints, lacksFormerPoints } from './points.ts'
 import type { Survey } from './survey.ts'
 
 const GIB = 1_024 * MIB
@@ -64,7 +66,7 @@ export function judgeHome(
     managers.every(({ id }) => id === volume.nodeId)
   const isLost = outlook.rescue === 'none' || isLocked
   const isComing = [copies, isLocked ? swarm : backups].some(({ pending }) => pending)
-  const IsSerious = isLost && !isComing && !volume.backups?.isEmpty && !isChosen(volume)
+  const IsSerious = isLost && !isComing && !volume.backups?.isEmpty && !isChosen(view, volume)
   const lost = { level: 'all', text: isComing ? 'all data, for now' : 'all data' } as const
   return [
     ...[copies, backups, swarm].map(({ weakness, ...finding }) => ({
@@ -82,8 +84,10 @@ function describeLoss({ lossMs = 0 }: Outlook): NonNullable<Finding['loss']> {
     : { level: 'writes', text: `up to ${formatLoss(lossMs)} of writes`, ms: lossMs }
 }
 
-function isChosen({ production, settings }: SwarmVolume): boolean {
-  return production?.chosen.includes('mirrors') === true && settings?.backup === undefined
+/** Returns whether the volume has one copy because a user wants that, or had that before an upgrade. */
+function isChosen(view: View, volume: SwarmVolume): boolean {
+  const hasNoDefault = choosesCopies(volume) || isWithheld(volume, 'form') || !isProduction(view)
+  return hasNoDefault && volume.settings?.backup === undefined
 }
 
 type Known = {
@@ -171,7 +175,7 @@ function advise(
   volume: SwarmVolume,
   obstacle: string | undefined,
 ): Omit<Weakness, 'Kind'> {
-  const { name, settings = emptyVolumeSettings, declared, production, usage } = volume
+  const { name, settings = emptyVolumeSettings, declared, usage } = volume
   const update = `tsswarm volume update ${name}`
   const hindrance = findHindrance(view, volume)
   if (wantsMirror(settings)) {
@@ -194,7 +198,7 @@ function advise(
   }
   if (obstacle !== undefined)
     return { Message: `volume ${name} can have no mirror, because ${obstacle}`, Command: '' }
-  if (isProduction(view) && production !== undefined && !production.chosen.includes('mirrors'))
+  if (isProduction(view) && lacksMirror(volume))
     return adviseSecondNode(
       view,
       volume,
@@ -203,11 +207,12 @@ function advise(
   const usedBytes = usage?.usedBytes ?? 0
   const needsSize = usedBytes > SMALL_BYTES && settings.sizeBytes === 0 && !isProduction(view)
   const size = needsSize ? ` --size ${Math.ceil((2 * usedBytes) / GIB)}g` : ''
+  const points = isProduction(view) && lacksFormerPoints(volume) ? ' --checkpoints' : ''
   const isDeclared =
     declared !== undefined && (declared.off.includes('mirrors') || declared.standbys > 0)
   return {
     Message: `volume ${name} has no mirror`,
-    Command: `${update} --mirrors 1${settings.standbys > 0 ? ' --standbys 0' : ''}${size}`,
+    Command: `${update} --mirrors 1${settings.standbys > 0 ? ' --standbys 0' : ''}${size}${points}`,
     Compose: isDeclared
       ? `volume ${name}: write "mirrors: 1" in its x-tsswarm, without standbys`
       : undefined,

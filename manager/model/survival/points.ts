@@ -5,13 +5,25 @@ import { describeMissedPoint } from '../checkpoints/missed.ts'
 import { describePoints, findReachMs } from '../checkpoints/reach.ts'
 import { getMethod, listSet, stateOf } from '../checkpoints/sets.ts'
 import { formatReach } from '../volumes/outlook.ts'
+import { isStated, isWithheld } from '../volumes/stated-settings.ts'
+import { isProduction } from '../production.ts'
 import type { Finding } from './finding.ts'
 import type { Survey } from './survey.ts'
+
+/** Returns whether the volume has no checkpoints only because it had none before an upgrade. */
+export function lacksFormerPoints(volume: SwarmVolume): boolean {
+  return isWithheld(volume, 'checkpoints') && !isStated(volume, 'checkpoints')
+}
 
 /** The volumes of a stack give the same note, which the table shows once. */
 export function judgePoints(survey: Survey, volume: SwarmVolume): Finding {
   const { view, sight } = survey
   if (volume.nodeId === '') return {}
+  if (isProduction(view) && volume.hasBlockFile && lacksFormerPoints(volume)) {
+    const Message = `volume ${volume.name} has no checkpoints, as before the upgrade: they take as much room again as its data`
+    const Command = `tsswarm volume update ${volume.name} --checkpoints`
+    return { weakness: { Kind: 'checkpoints', Message, Command } }
+  }
   const key = getSetKey(volume)
   const set = listSet(view, key)
   survey.spend(set.length)
