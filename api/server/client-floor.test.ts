@@ -4,7 +4,7 @@ import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
 import { CLUSTER_VERSION, OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
-import { CLIENT_VERSION } from '../../rules/api/client-version.ts'
+import { CLIENT_VERSION } from '../../rules/client-version.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 
 const UNSTATED = { 'user-agent': 'tsswarm' }

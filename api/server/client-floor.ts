@@ -5,7 +5,7 @@
 import type { IncomingMessage } from 'node:http'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
-import { CLIENT_VERSION_HEADER } from '../../rules/api/client-version.ts'
+import { CLIENT_VERSION_HEADER } from '../../rules/client-version.ts'
 
 const ADVICE = "install the swarm's release on this computer, which 'tsswarm version' names"
 

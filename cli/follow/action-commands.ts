@@ -2,9 +2,6 @@
 
 import type { CommandSpec, FlagSpec } from '../command.ts'
 
-/** The last part of the operation's path. */
-export type FollowAction = 'pause' | 'resume' | 'check'
-
 const RETRY: FlagSpec = { flags: '--retry', help: 'Try the versions that failed again' }
 const DETACH: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the deployment' }
 const QUIET: FlagSpec = { flags: '-q, --quiet', help: 'Only display names, and no progress' }

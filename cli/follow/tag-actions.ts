@@ -10,7 +10,9 @@ import { type Client, encodeFilters } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { awaitServiceVerdict } from '../service/verdict.ts'
 import { printListing, sortByName } from '../text/list.ts'
-import type { FollowAction } from './action-commands.ts'
+
+/** The last part of the operation's path. */
+export type FollowAction = 'pause' | 'resume' | 'check'
 
 const POLL_MS = 200
 const CHECK_MAX_MS = 10 * MINUTE_MS

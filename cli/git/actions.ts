@@ -13,7 +13,7 @@ import {
   type Invocation,
   nameOfFlag,
 } from '../command.ts'
-import type { FollowAction } from '../follow/action-commands.ts'
+import type { FollowAction } from '../follow/tag-actions.ts'
 import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import { readRouteFlags } from '../stack/route-edit.ts'
