@@ -29,7 +29,7 @@ export type Changed = {
   readonly kind: 'stack' | 'service'
   readonly name: string
   /** Absent for the last change that a user has made. */
-  readonly revision?: number
+  readonly revision?: number | undefined
   /** The newest revision before the request. An ended verification up to it is not the request's. */
   readonly before?: number | undefined
 }

@@ -70,8 +70,9 @@ async function waitForChange(
   options: VerdictOptions & { readonly isRollback: boolean },
 ): Promise<void> {
   const services = Changes.filter((each) => each.Kind === 'service' && each.Action !== 'remove')
-  // The reply has the newest revision, which may be the rollback already.
-  const revision = FormerRevision === 0 ? Revision : Math.min(Revision, FormerRevision + 1)
+  // The reply has the newest revision, which may be the rollback already, or 0 after a removal.
+  const revision =
+    FormerRevision === 0 ? Revision || undefined : Math.min(Revision, FormerRevision + 1)
   const before = Changes.every(({ Action }) => Action === 'none') ? Revision : FormerRevision
   await awaitVerdict(context, { kind: 'stack', name, revision, before }, options, (more) =>
     waitForStack(context, services, { ...options, ...more }),

@@ -1,7 +1,7 @@
 /** Tests the advice for a floating address that cannot move, or that several routers hold. */
 import { expect, test } from 'vitest'
 import type { Node } from '../../../proto/gen/objects.ts'
-import { emptyRouterStatus, emptyRouting, emptyRoutingSpec } from '../../../proto/gen/routes.ts'
+import { emptyRouting, emptyRoutingSpec } from '../../../proto/gen/routes.ts'
 import { node, storeWith } from '../../../test/build.ts'
 import { findFloatingProblems } from './floating.ts'
 
@@ -9,7 +9,7 @@ function router(id: string, holdsFloating: boolean, state: 'ready' | 'down' = 'r
   return node({
     id,
     status: { state, addr: '192.0.2.1' },
-    description: { router: { ...emptyRouterStatus, holdsFloating } },
+    description: { router: { holdsFloating, error: '' } },
   })
 }
 
