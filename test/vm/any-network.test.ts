@@ -18,7 +18,6 @@ const SOON = { timeout: 90_000, interval: 1_000 }
 const LARGE_BYTES = 10_000_000
 /** The task on `b` has a volume with the marker, and serves it. */
 const DEPLOY = `tsswarm swarm update --production=false --yes
-tsswarm volume update data --mirrors 0
 tsswarm network create back
 tsswarm service create --name marker-web --network back --route web.test:80,http=only --stop-grace-period 1s \\
   --constraint node.labels.not!=yes --mount source=data,target=/data box:1 \\
