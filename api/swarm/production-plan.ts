@@ -4,8 +4,8 @@ import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
 import { getProduction, isProduction } from '../../manager/model/production.ts'
 import { listLacks } from '../../manager/model/survival/lacks.ts'
-import { lacksMirror } from '../../manager/model/volumes/protection.ts'
 import { findVolume, nameOfNodeId, needsConversion } from '../../manager/model/volumes/homes.ts'
+import { lacksMirror } from '../../manager/model/volumes/protection.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
 import { findMirrorObstacle } from '../../manager/model/volumes/targets.ts'
 import { planProduction } from '../../manager/requests/production/plan.ts'
@@ -59,7 +59,8 @@ function describeMirrors(view: View, later: View): Lines {
   const managers = nodes.filter(({ member }) => member !== undefined).length
   return {
     changes: [
-      !obstacle && 'each new volume gets a mirror on a second host and checkpoints, and grows with its data',
+      !obstacle &&
+        'each new volume gets a mirror on a second host and checkpoints, and grows with its data',
     ],
     warnings: [
       obstacle && `no volume can have a mirror, because ${obstacle}`,
@@ -74,14 +75,17 @@ function describeBackups(view: View, later: View, isScheduled: boolean): Lines {
   const { backupTo, timezone } = getProduction(later)
   const own = getBackupSchedule(view).settings?.destination?.repository
   if (backupTo === '') {
-    const none = "the swarm has no address for backups: run 'tsswarm swarm update --backup-to REPOSITORY'"
+    const none =
+      "the swarm has no address for backups: run 'tsswarm swarm update --backup-to REPOSITORY'"
     return { changes: [], warnings: [none] }
   }
   return {
     changes: [
       `volumes are backed up to ${backupTo} every hour, or if that would stop their tasks, every night at 03:00 ${timezone || 'UTC'}`,
       isScheduled && 'the swarm is backed up there too, every night and after each change',
-      !isScheduled && own && `the swarm keeps its backups to ${own}, and adds one after each change`,
+      !isScheduled &&
+        own &&
+        `the swarm keeps its backups to ${own}, and adds one after each change`,
     ],
     warnings: [
       findRepositoryKind(backupTo) === 'folder' &&
@@ -118,7 +122,8 @@ function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
       isCopied &&
         `volume ${name} is copied into a new file system on ${nameOfNodeId(later, nodeId)}, which stops its tasks once`,
       is.mirrors + is.standbys === 0 &&
-        isProduction(later) && lacksMirror(volume) &&
+        isProduction(later) &&
+        lacksMirror(volume) &&
         `volume ${name} gets no second copy, because no two hosts that can run its tasks have the programs and the room for it`,
       is.backup?.stop &&
         !was.backup?.stop &&

@@ -183,7 +183,12 @@ describe('init', () => {
     ['', { stdin: '/backups\n' }, true, ''],
     ['', { answer: '\n' }, true, ''],
     ['', { answer: 'sftp:me@nas:/b\n/backups\n' }, true, '/backups'],
-    ['', { answer: 's3:s3.test/shop\nid\nkey\n', env: {}, terminal: TERMINAL }, true, 's3:s3.test/shop'],
+    [
+      '',
+      { answer: 's3:s3.test/shop\nid\nkey\n', env: {}, terminal: TERMINAL },
+      true,
+      's3:s3.test/shop',
+    ],
     [' --production', {}, true, ''],
     [' --production=false', {}, false, ''],
     [' --production=false --backup-to /backups', {}, false, '/backups'],

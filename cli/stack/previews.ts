@@ -5,7 +5,6 @@ import type { DeploymentBody, PreviewJson } from '../../rules/api/stacks.ts'
 import { type CommandSpec, type Flags, forEachArgument } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { printNotes } from './print-notes.ts'
-import type { StoredSettings } from './stored-settings.ts'
 
 const RESULTS = {
   removed: 'removed',
@@ -49,10 +48,7 @@ export const keepCommand: CommandSpec = {
 }
 
 /** Returns the fields of a deployment for `--expires` and `--make-preview`. */
-export function readExpiry(
-  flags: Flags,
-  _stored?: StoredSettings,
-): Pick<DeploymentBody, 'ExpiresSeconds' | 'MakePreview'> {
+export function readExpiry(flags: Flags): Pick<DeploymentBody, 'ExpiresSeconds' | 'MakePreview'> {
   const text = flags.text('expires')
   if (text === undefined) {
     if (flags.has('make-preview')) throw usageError('--make-preview needs --expires')

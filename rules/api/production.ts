@@ -27,12 +27,6 @@ export const PRODUCTION = {
     summary: 'The production settings of the swarm',
     reply: ProductionJson,
   },
-  'GET /safeguards': {
-    id: 'inspectSafeguards',
-    permission: 'authenticated',
-    summary: 'Always true',
-    reply: object({ Enabled: flag }),
-  },
   'POST /production': {
     id: 'enableProduction',
     permission: 'admin',
@@ -40,7 +34,10 @@ export const PRODUCTION = {
       'Sets up mirrors, checkpoints and backups. A text that is left out stays. This node first tests the destination.',
     query,
     body: some({
-      Production: about(choice('on', 'off', 'unchanged'), 'mirrors and checkpoints; the default is "on"'),
+      Production: about(
+        choice('on', 'off', 'unchanged'),
+        'mirrors and checkpoints; the default is "on"',
+      ),
       BackupTo: about(text, 's3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH'),
       Credentials: base64,
       Timezone: about(text, 'of the nightly backups'),

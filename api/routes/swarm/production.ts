@@ -53,7 +53,8 @@ async function change(
   )
   if (isPlan) return plan
   // Turning mirrors off must work while the repository is away.
-  if (!isEqual(productionUpdate, emptyProductionUpdate)) await probeProduction(api, view, productionUpdate)
+  if (!isEqual(productionUpdate, emptyProductionUpdate))
+    await probeProduction(api, view, productionUpdate)
   await api.backend.write({ kind: 'productionUpdate', productionUpdate })
   return plan
 }

@@ -12,9 +12,6 @@ import type { View } from '../../store/view.ts'
 import { findVolume } from '../volumes/homes.ts'
 import { findPreview, listPrefixes, listPreviews } from './previews.ts'
 
-/** The cluster version that previews with data need, on all nodes. */
-export const PREVIEW_DATA_SINCE = 6
-
 export function findPreviewData(view: View, stack: string | undefined): PreviewData | undefined {
   return findPreview(view, stack)?.data
 }

@@ -13,9 +13,6 @@ import { hasLeftNetworks } from '../networks.ts'
 import { findVolume, isNodeLost, mayHaveVolume, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
 import { getClusterEpoch } from '../volumes/mirror-link.ts'
 
-/** The cluster version that previews, patterns of stacks and shared wildcards need. */
-export const PREVIEWS_SINCE = 5
-
 export type PreviewSettings = StackSettings & { readonly preview: Preview }
 
 export function listPreviews(view: View): readonly PreviewSettings[] {

@@ -14,9 +14,6 @@ import { STACK_SETTINGS_MAX } from '../access/shares.ts'
 import { includesStack } from '../access/stack-patterns.ts'
 import { listStackServices } from '../stacks.ts'
 
-/** The cluster version from which the managers store the settings of stacks. */
-export const STACK_SETTINGS_SINCE = 5
-
 /** Returns the stored settings, or else empty ones without an ID. */
 export function readSettings(view: View, stack: string): StackSettings {
   const [stored] = view.stackSettings.by('stack', stack)

@@ -10,6 +10,7 @@ import { findLastingObstacle } from '../volumes/backup-checks.ts'
 import { FOLLOW_MS, getKnownWallMs, hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
 import { isTurnedOff } from '../volumes/stated-settings.ts'
+import { findMissingTool } from '../volumes/targets.ts'
 import type { Finding, Weakness } from './finding.ts'
 import type { Survey } from './survey.ts'
 
@@ -87,6 +88,9 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (settings.backup.everyMs === 0)
     return found('has no scheduled backups', `${update} --backup-interval 24h`)
   if (getBackupSchedule(view).isPaused) return RESUME
+  const home = view.nodes.get(volume.nodeId)
+  if (home?.description?.volumeSupport?.restic === false)
+    return found(`cannot be backed up, because ${findMissingTool(home, ['restic'])}`, again)
   if (error !== '' && !isPassingFailure(volume))
     return found(`could not be backed up: ${error}`, again)
   if (checkError !== '') return found(`has backups that failed their check: ${checkError}`, again)

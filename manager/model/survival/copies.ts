@@ -20,9 +20,9 @@ import {
 import { findLinkFailure, hasCompleteMirror } from '../volumes/mirror-link.ts'
 import { getOutlook, type Outlook } from '../volumes/outlook.ts'
 import { planFailover } from '../volumes/promotion.ts'
-import { choosesCopies, isWithheld } from '../volumes/stated-settings.ts'
 import { lacksMirror } from '../volumes/protection.ts'
-import { findMirrorObstacle } from '../volumes/targets.ts'
+import { choosesCopies, isWithheld } from '../volumes/stated-settings.ts'
+import { findMirrorObstacle, findMissingTool } from '../volumes/targets.ts'
 import { judgeBackups, judgeSwarmBackup } from './backups.ts'
 import {
   ADD_HOST,
@@ -108,7 +108,11 @@ function judgeCopies(survey: Survey, volume: SwarmVolume, known: Known): Finding
   const survival = fails(
     outlook.rescue === 'standby' ? 'no automatic failover' : 'one copy of its data',
   )
-  if (nodes.length === 1) return { survival }
+  if (nodes.length === 1) {
+    const [lack] = nodes.flatMap((node) => findMissingTool(node, ['mirrors']) ?? [])
+    const note = `A second host alone would give no volume a mirror, because ${lack}.`
+    return { survival, ...(lack && isProduction(view) && { note }) }
+  }
   if (hasCompleteMirror(volume) && !isNodeLost(view, volume.mirror?.nodeId ?? '')) {
     const behind = group.filter((each) => !hasCompleteMirror(each))
     if (behind.length > 0 && behind.every((each) => isCopying(view, each)))

@@ -160,8 +160,17 @@ function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] 
 
 /** Names the closed ports and addresses that the tasks may reach all the same. */
 function judgeReach(service: Service): readonly Finding[] {
-  const reach = service.spec?.task?.container?.reach ?? []
-  return reach.length > 0 ? [{ note: `${nameOf(service)} may reach ${reach.join(' and ')}.` }] : []
+  const { reach = [], inheritsReach } = service.spec?.task?.container ?? {}
+  if (reach.length === 0) return []
+  const text = `${nameOf(service)} may reach ${reach.join(' and ')}`
+  if (!inheritsReach) return [{ note: `${text}.` }]
+  const flags = reach.map((name) => `--reach-rm ${name}`).join(' ')
+  const weakness = {
+    Kind: 'reach',
+    Message: `${text}, as before the upgrade: close what it does not need`,
+    Command: `tsswarm service update ${flags} ${nameOf(service)}`,
+  }
+  return [{ weakness }]
 }
 
 function findPublicHost({ view }: Survey, { running }: Subject): Node | undefined {
