@@ -1,3 +1,13 @@
+/**
+ * Checks the daemon's regular expressions for catastrophic backtracking (ReDoS). One long string
+ * from a client, an image or a registry could otherwise block the thread. For example, `/\/+$/`
+ * takes minutes for a million slashes.
+ *
+ * The test runs each expression on long strings. Each string repeats a fragment that matches, then
+ * ends with a character that does not.
+ * A slow part may come only after a certain start, so scslre also looks for repetitions that can
+ * match the same characters.
+ */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createContext, Script } from 'node:vm'

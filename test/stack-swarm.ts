@@ -27,9 +27,8 @@ export class StackSwarm {
   /** The nodes have the ids `node1`, `node2` and so on, and the hostnames `h1`, `h2` and so on. */
   static async start(options: Options = {}): Promise<StackSwarm> {
     const { files = {}, clusterVersion = CLUSTER_VERSION, nodes = 3 } = options
-    const spec = { waitsForVolumes: clusterVersion >= 5 }
     const backend = new TestBackend({
-      clusters: [cluster({ clusterVersion, spec })],
+      clusters: [cluster({ clusterVersion, spec: { waitsForVolumes: true } })],
       nodes: Array.from({ length: nodes }, (_, at) => newNode(`node${at + 1}`, [])),
     })
     const swarm = new StackSwarm(await CliSwarm.start(backend))

@@ -46,7 +46,7 @@ export function nameInArchive(path: string): string {
 }
 
 /** Returns the options that give the archive of `path` Docker's form. */
-export function chooseForm(path: string, _take?: unknown): Pick<PackOptions, 'name' | 'links'> {
+export function chooseForm(path: string): Pick<PackOptions, 'name' | 'links'> {
   return { name: nameInArchive(path), links: new HardLinks() }
 }
 

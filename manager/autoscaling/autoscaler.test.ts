@@ -247,7 +247,7 @@ test('an update that tasks without room have paused can go on once the load is o
     },
   })
   const { shop } = world.run(60, 100)
-  shop.deploy('new')
+  shop.update('new')
   expect(world.run(400).shop.message).toContain('paused due to the disruption budget')
   expect(world.replicas).toBe(10)
 

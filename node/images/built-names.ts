@@ -1,3 +1,4 @@
+/** Asks the managers whether a name belongs to an image that was built in the swarm. */
 import { type BuiltName, type HubName, imagePeersService } from '../../proto/gen/images.ts'
 import { newClient } from '../../proto/grpc.ts'
 import { askManagersPatiently } from '../io/ask-managers.ts'

@@ -1,3 +1,7 @@
+/**
+ * Stops the tasks whose leases have run out, because their daemon hangs or is dead
+ * (docs/disconnect.md). `node/agent/fence-leases.ts` chooses the times, and renews the leases.
+ */
 import { constants } from 'node:os'
 import type { Log } from '../../lib/log.ts'
 import type { FenceFiles, Lease } from '../io/fence-files.ts'

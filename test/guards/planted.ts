@@ -18,13 +18,13 @@ export async function callWithBug(
   ...args: readonly unknown[]
 ): Promise<unknown> {
   const program = `const bug = ${JSON.stringify(bug)}
-    const { plant } = await import('${MUTANT}')
+    const { plant } = await import(${JSON.stringify(MUTANT)})
     const { registerHooks } = await import('node:module')
     registerHooks({ load(url, context, next) {
       const loaded = next(url, context)
       return url.endsWith(bug.file) ? { ...loaded, source: plant(bug, String(loaded.source)) } : loaded
     } })
-    const module = await import('${url}')
+    const module = await import(${JSON.stringify(url)})
     const result = await module.${name}(...${JSON.stringify(args)})
     process.stdout.write(JSON.stringify(result), () => process.exit())`
   const run = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program])

@@ -1,3 +1,4 @@
+/** Answers questions about the host name under which the routers serve the API (docs/api-listeners.md). */
 import { emptyRoute, type RoutedService } from '../../../proto/gen/routes.ts'
 import { API_SERVICE_ID, HTTPS_PORT } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'

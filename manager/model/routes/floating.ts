@@ -26,10 +26,6 @@ export function listFloatingRouters(view: View): readonly Node[] {
   return sortByRank(byId, ({ meta }) => [meta?.createdMs ?? 0]).slice(0, FLOATING_ROUTERS_MAX)
 }
 
-export function lacksRelay(_node: Node): boolean {
-  return false
-}
-
 export function findFloating(view: View): Floating | undefined {
   const { floatingAddress: address, floatingHook: hook } = getRoutingSpec(view)
   if (address === '') return undefined
