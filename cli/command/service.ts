@@ -94,7 +94,7 @@ const createCommand: CommandSpec = {
     printNotes(world, objectAt(reply), '')
     await finish(
       { flags, world, client },
-      { id, ref: id, output: reply, isNew: true, hasNewRoutes: flags.isGiven('route') },
+      { id, ref: id, output: reply, skipsWatch: true, hasNewRoutes: flags.isGiven('route') },
     )
   },
 }
@@ -217,8 +217,11 @@ const scaleCommand: CommandSpec = {
     } finally {
       for (const service of scaled) {
         if (flags.has('detach')) continue
-        const { waitForService } = await import('../service/wait.ts')
-        await waitForService(world, client, { ...service, isQuiet: flags.has('json') })
+        const { awaitServiceVerdict } = await import('../service/verdict.ts')
+        await awaitServiceVerdict(
+          { world, client },
+          { ...service, isQuiet: flags.has('json'), skipsWatch: true },
+        )
       }
     }
   },
@@ -494,23 +497,17 @@ async function finish(
     readonly ref: string
     readonly output: Json
     readonly isRollback?: boolean
-    /** A new service replaces nothing, so the command does not wait for the end of its watch. */
-    readonly isNew?: boolean
+    readonly skipsWatch?: boolean
     readonly before?: number | undefined
     readonly hasNewRoutes?: boolean
   },
 ): Promise<void> {
   world.print(flags.has('json') ? JSON.stringify(done.output) : done.ref)
   if (flags.has('detach')) return
-  const { waitForService } = await import('../service/wait.ts')
   const { awaitServiceVerdict } = await import('../service/verdict.ts')
   const isQuiet = flags.has('quiet') || flags.has('json')
-  const { id, ref, isRollback = false } = done
-  const wait = { id, ref, isQuiet, isRollback, before: done.before }
-  await (done.isNew
-    ? waitForService(world, client, wait)
-    : awaitServiceVerdict({ world, client }, wait))
-  if (done.hasNewRoutes) await announceRoutes({ flags, world, client }, [id])
+  await awaitServiceVerdict({ world, client }, { ...done, isQuiet })
+  if (done.hasNewRoutes) await announceRoutes({ flags, world, client }, [done.id])
 }
 
 /** Returns the service's newest revision, by which the wait tells its own change from earlier ones. */

@@ -275,7 +275,7 @@ const CREATE: readonly Row[] = [
     ['--update-failure-action', 'rollback', '--rollback-parallelism', '0'],
     [
       [['UpdateConfig'], { ...UPDATE, FailureAction: 'rollback' }],
-      [['RollbackConfig'], { ...UPDATE, Parallelism: 0 }],
+      [['RollbackConfig'], { ...UPDATE, FailureAction: 'pause', Parallelism: 0 }],
     ],
   ],
   [

@@ -39,6 +39,8 @@ export type VerdictOptions = {
   readonly timeoutMs: number
   /** The managers end an atomic deployment in time, so the command waits for them without a limit. */
   readonly isAtomic?: boolean
+  /** Whether the command returns once the tasks run, as for a new service, which replaces nothing. */
+  readonly skipsWatch?: boolean
 }
 
 /** Shows the tasks until they run or `signal` aborts. Throws if they do not run. */
@@ -63,7 +65,7 @@ type Wait = Context & {
 export async function awaitVerdict(
   context: Context,
   changed: Changed,
-  { isQuiet, timeoutMs, isAtomic }: VerdictOptions,
+  { isQuiet, timeoutMs, isAtomic, skipsWatch }: VerdictOptions,
   showTasks: ShowTasks,
 ): Promise<void> {
   const { world } = context
@@ -91,6 +93,7 @@ export async function awaitVerdict(
       (last) => isUndone(last) && over.abort(),
     ),
   ])
+  if (shown.status === 'fulfilled' && skipsWatch) return
   if (shown.status === 'fulfilled' && shown.value.isInterrupted) throw newUnverified(changed)
   const seen = shown.status === 'rejected' ? messageOf(shown.reason) : undefined
   const endMs = seen && !isAtomic ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
@@ -110,9 +113,13 @@ export async function awaitVerdict(
 /** Shows the progress of a service that was changed alone, and waits for the verdict. */
 export function awaitServiceVerdict(
   { world, client }: Context,
-  { before, ...wait }: WaitOptions & Pick<Changed, 'before'>,
+  {
+    before,
+    skipsWatch = false,
+    ...wait
+  }: WaitOptions & Pick<Changed, 'before'> & Pick<VerdictOptions, 'skipsWatch'>,
 ): Promise<void> {
-  const options = { isQuiet: wait.isQuiet, timeoutMs: Infinity }
+  const options = { isQuiet: wait.isQuiet, timeoutMs: Infinity, skipsWatch }
   const changed = { kind: 'service', name: wait.ref, before } as const
   return awaitVerdict({ world, client }, changed, options, (more) =>
     waitForService(world, client, { ...wait, ...more }),
@@ -234,7 +241,7 @@ async function explain(
 async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<readonly string[]> {
   const { world, client } = wait
   const { kind, name, revision = 0 } = wait.changed
-  const { RestoredRevision: restored, RemovesStack, Change, Obstacle } = failed
+  const { RestoredRevision: restored, RemovesStack, Obstacle } = failed
   if (RemovesStack) {
     world.warn(`the deployment failed, so the new stack ${name} is being removed`)
     // The managers remove only the services, and may have done so by now.
@@ -246,11 +253,11 @@ async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<re
         (error: unknown) => [`its networks, secrets and configs may be left: ${messageOf(error)}`],
       )
   }
-  if (restored === undefined && Change !== undefined) return []
+  if (restored === undefined && !failed.CanGoBack) return []
   if (restored === undefined)
     return [
       `the managers did not roll the ${kind} back, because ${Obstacle}`,
-      ...(failed.CanGoBack ? [`to go back, run: tsswarm ${kind} rollback ${name}`] : []),
+      `to go back, run: tsswarm ${kind} rollback ${name}`,
     ]
   world.warn(`the deployment failed, so the managers roll ${kind} ${name} back`)
   const last = await awaitEnd(wait, true)

@@ -208,7 +208,7 @@ describe('stack', () => {
 
     expect(failed.code).toBe(1)
     expect(failed.err).toMatch(
-      /shop_web does not start: no suitable node.*\nrevision 2 was restored/,
+      /shop_web could not be updated: no suitable node.*\nrevision 2 was restored/,
     )
     const image = ['Spec', 'TaskTemplate', 'ContainerSpec', 'Image']
     expect(textAt(await find('service/shop_db'), ...image)).toBe('one')

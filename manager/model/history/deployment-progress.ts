@@ -159,8 +159,11 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
 }
 
 function newFailure(at: Moment, service: Service, run: Verification, what: string): Finding {
-  const last = listFailures(at, service, run).at(-1)?.status?.error
-  const cause = last || findCurrentStatus(service)?.message
+  const status = findCurrentStatus(service)
+  // A task that no node has taken has not ended, and only the update has counted it.
+  const last =
+    listFailures(at, service, run).at(-1) ?? at.view.tasks.get(status?.failedTaskIds.at(-1) ?? '')
+  const cause = last?.status?.error || status?.message
   return { kind: 'failed', text: cause ? `${what}: ${cause}` : what }
 }
 
