@@ -28,6 +28,7 @@ export const LANDMARKS = [
   'global jobs on later nodes',
   'fenced',
   'updates rolled back',
+  'verdicts rolled back',
   'rollbacks paused',
   'named resources given',
   'affinities used',

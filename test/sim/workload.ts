@@ -19,6 +19,7 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import type { Kind } from './checkers/history.ts'
+import { mayRollBack } from './checkers/updates.ts'
 import { bringIn } from './operator.ts'
 import type { SimNode } from './sim-node.ts'
 import { AutoscaleWorkload } from './workload/autoscaling.ts'
@@ -297,7 +298,7 @@ export class Workload {
           },
         },
         seen: { id: service.id, version },
-        rollsBack: spec.update?.failureAction === 'rollback',
+        rollsBack: mayRollBack(spec),
       },
       () => {
         if (isUpdating(service)) this.#world.reached(edit === scale ? 'O3' : 'O1')

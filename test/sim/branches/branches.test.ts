@@ -92,12 +92,12 @@ describe('a commit that fails', () => {
     [
       'a rollback of its own',
       { web: running('broken', { update: { failureAction: 'rollback', monitorMs: 5_000 } }) },
-      'shop_web was rolled back: exit code 1',
+      'shop_web could not be updated: exit code 1',
     ],
     [
       'an update that goes on',
       { web: running('broken', { update: { failureAction: 'continue', monitorMs: 5_000 } }) },
-      'shop_web does not start: exit code 1',
+      'shop_web has crashed after 1 s: exit code 1',
     ],
     [
       'a new service',
@@ -107,7 +107,7 @@ describe('a commit that fails', () => {
     [
       'a job',
       { web: running('web:a'), job: running('broken', JOB) },
-      'shop_job has failed: exit code 1',
+      'shop_job has failed: exit code 1; job shop_job has run, and its changes to the data stay',
     ],
   ] as const)('through %s is rolled back as a whole, and once', (_, services, reason) => {
     const world = start()
@@ -149,7 +149,9 @@ describe('a commit that fails', () => {
     world.run(2 * MINUTE_MS)
 
     expect(resultsOf(world)[0]).toBe('b rolled-back')
-    expect(world.messages.slice(1)).toEqual(['failed: the deployment of stack shop has failed'])
+    expect(world.messages.slice(1)).toEqual([
+      'failed: the deployment of stack shop has failed, and is rolled back',
+    ])
   })
 
   test('in a new stack leaves it there for the next commit', () => {
@@ -208,7 +210,7 @@ test('the history names the commits', () => {
 
   expect(listStackHistory(world, STACK).map(({ author, changes }) => [author, changes[0]])).toEqual(
     [
-      ['ci', 'rollback to 1, because commit b failed'],
+      ['', 'rollback to 1, because revision 2 failed'],
       ['ci', 'commit b'],
       ['ci', 'commit a'],
     ],
@@ -254,7 +256,7 @@ test.each(['building', 'deploying'])('a new leader finishes a commit that is %s'
   untilState(world, state)
 
   world.elect()
-  world.run(30 * SECOND_MS)
+  world.run(MINUTE_MS)
 
   expect(resultsOf(world)).toEqual(['b deployed', 'a deployed'])
   expect(world.deployed).toEqual(['a', 'b'])
@@ -336,7 +338,7 @@ describe('a token that is removed', () => {
     expect(resultsOf(world)).toEqual(['b deployed', 'a deployed'])
   })
 
-  test('cannot roll back either, and the commit says so', () => {
+  test('does not keep the managers from rolling its commit back', () => {
     const world = start()
     world.push('b', { web: running('broken') })
     untilState(world, 'deploying')
@@ -344,10 +346,8 @@ describe('a token that is removed', () => {
     remove(world)
     world.run(MINUTE_MS)
 
-    expect(world.branch.commits[0]).toMatchObject({
-      state: 'failed',
-      error: expect.stringContaining('the rollback was refused'),
-    })
+    expect(resultsOf(world)).toEqual(['b rolled-back', 'a deployed'])
+    expect(world.images).toEqual(['api:a', 'web:a'])
   })
 })
 

@@ -3,6 +3,7 @@
  * managers' state it reads only what `volume status`, `node ls` and the notifications show.
  * `ledger.ts` compares this with the writes.
  */
+import { choosesCopies } from '../../../manager/model/volumes/stated-settings.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Notice } from '../../../proto/gen/notify.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
@@ -180,7 +181,7 @@ function isFailover({ kind, cause }: Pick<VolumeOutcome, 'kind' | 'cause'>): boo
 
 /** Production settings may give up a mirror that the volume lacks, and a standby for a mirror. */
 function isReplanned(was: SwarmVolume, is: SwarmVolume, key: string): boolean {
-  if (!was.production || was.production.chosen.includes('mirrors')) return false
+  if (!was.production || choosesCopies(was)) return false
   if (key === 'mirrors') return !is.hasBlockFile
   return key === 'standbys' && Boolean(is.settings?.mirrors)
 }

@@ -58,6 +58,11 @@ export class Happenings implements StepChecker {
     } else if (was.specVersion !== is.specVersion) {
       if (is.updateStatus?.message.includes('rolled back due to') === true)
         this.#world.reached('updates rolled back')
+      if (is.updateStatus?.message.includes('rolled back because') === true) {
+        const { restored } = this.#world.history
+        restored.set(labelOf(was), new Set(restored.get(labelOf(was))).add(labelOf(is)))
+        this.#world.reached('verdicts rolled back')
+      }
       if (was.jobStatus?.iteration !== is.jobStatus?.iteration)
         this.#world.reached('jobs started again')
       if (is.previousSpec !== undefined && labelOf(is) === labelOf({ spec: is.previousSpec })) {

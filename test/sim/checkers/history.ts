@@ -73,10 +73,12 @@ export class History {
    */
   readonly labels: Set<string> = new Set()
   /**
-   * The service specs that request an automatic rollback if their update fails. Each spec is
+   * The service specs that allow an automatic rollback if their update fails. Each spec is
    * identified by the unique label that a client wrote into it.
    */
   readonly rollsBack: Set<string> = new Set()
+  /** For the label of each spec that failed its verification, the label that the managers restored. */
+  readonly restored: Map<string, Set<string>> = new Map()
   /**
    * The labels of the service specs that the cluster itself has updated to use a new version of a
    * secret or config. A label identifies a spec, because simulated clients give each spec a unique

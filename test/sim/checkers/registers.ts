@@ -4,7 +4,7 @@
  * - A create requires an empty register.
  * - An update or removal requires that the register holds what the client last saw.
  * - A list reads all registers of one object type.
- * - A service with automatic rollbacks can return to its previous label without a request.
+ * - A service with automatic rollbacks can return to an earlier label without a request.
  * - A service keeps its previous label if the replaced spec did not work. Clients cannot know that,
  *   so `updates.ts` checks the choice.
  */
@@ -46,11 +46,16 @@ function operationsOf(register: Register, history: History): readonly Operation<
  * Returns all states that an object in `state` can reach without a client request, for example
  * through an automatic rollback. The result includes `state` itself.
  */
-function changedByCluster(state: State, { rollsBack, movedOn }: History): readonly State[] {
+function changedByCluster(
+  state: State,
+  { rollsBack, restored, movedOn }: History,
+): readonly State[] {
   const states = new Set([state])
   for (const each of states) {
     const [label = '', previous = ''] = each.split(' ')
     if (previous !== '' && rollsBack.has(label)) states.add(`${previous} `)
+    if (rollsBack.has(label))
+      for (const earlier of restored.get(label) ?? []) states.add(`${earlier} `)
     if (movedOn.has(label)) states.add(`${label} ${label}`)
   }
   return [...states]

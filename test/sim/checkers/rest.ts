@@ -37,6 +37,7 @@ export function findUnrest(view: View): string | undefined {
     const missing =
       (isPaused(service) ? undefined : findMissingSlots(survey, service)) ??
       findUnfinishedUpdate(survey, service) ??
+      findMissingVerdict(service) ??
       findLongHistory(survey, service)
     if (missing !== undefined) return missing
   }
@@ -252,6 +253,20 @@ function findUnfinishedUpdate(survey: Survey, service: Service): string | undefi
       return `L3: the update of service ${service.id} is ${state ?? 'over'} and task ${stale.id} of slot ${slot} is of another spec`
   }
   return undefined
+}
+
+/** Checks that an update that has failed gets its verdict, and the rollback that is due (rule L3). */
+function findMissingVerdict(service: Service): string | undefined {
+  const { id, verification, updateStatus, specVersion } = service
+  if (verification?.state === 'failed' && !verification.obstacle && !verification.rollbackRevision)
+    return `L3: the change of service ${id} has failed, and is not rolled back`
+  const hasFailed =
+    isPaused(service) &&
+    updateStatus?.targetSpecVersion === specVersion &&
+    updateStatus.failedTaskIds.length > 0
+  return hasFailed && verification?.state === 'open'
+    ? `L3: the update of service ${id} has failed, and has no verdict`
+    : undefined
 }
 
 /**

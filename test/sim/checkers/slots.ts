@@ -21,6 +21,7 @@ import {
   isWanted,
   stateOf,
 } from './task-facts.ts'
+import { awaitsUpgrade } from './upgrade.ts'
 
 /**
  * Unless an agent reports that an old task has ended, its replacement must wait at least this long
@@ -194,7 +195,7 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
 /**
  * Checks that a new task is allowed to run only after the old task in its slot has stopped. An
  * overlap is accepted mainly in these cases:
- * - The update order is `start-first`.
+ * - The update order is `start-first`, by the spec or by default.
  * - The old task is being moved off its node, for example by a drain.
  * - The old task's node is down or was removed.
  *
@@ -242,9 +243,27 @@ function isOver(view: View, task: Task, nowMs: number): boolean {
 
 function isStartFirst(view: View, task: Task): boolean {
   const service = view.services.get(task.serviceId)
-  const { update, rollback } = service?.spec ?? {}
-  const orders = [update?.order, rollback?.order]
-  return service === undefined || orders.includes('start-first')
+  if (service === undefined) return true
+  const { update, rollback } = service.spec ?? {}
+  const orders = [update?.order ?? 'unset', rollback?.order ?? 'unset']
+  if (orders.includes('start-first')) return true
+  // A rollback that names no order stops first if the update says so.
+  return (
+    orders.includes('unset') &&
+    orders[0] !== 'stop-first' &&
+    mayChooseStartFirst(view, service, task)
+  )
+}
+
+/** Whether a service that names no order may start first. `slot-writers.ts` judges shared volumes. */
+function mayChooseStartFirst(view: View, { id, spec, stopsFirst }: Service, task: Task): boolean {
+  const [cluster] = view.clusters.list()
+  if (stopsFirst || (awaitsUpgrade(view) && !cluster?.production?.isOn)) return false
+  if (spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')) return false
+  const writes = spec?.task?.container?.mounts.some(
+    ({ type, readOnly }) => type !== 'tmpfs' && !readOnly,
+  )
+  return !writes || [...view.tasks.by('service', id)].some(({ slot }) => slot !== task.slot)
 }
 
 /** Returns the update config, or the rollback config during a rollback. */

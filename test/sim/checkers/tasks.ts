@@ -16,6 +16,7 @@ import { type TaskState, TaskStateNumber } from '../../../proto/gen/types.ts'
 import { satisfiesAll } from './places.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
 import { hasEnded, isPlaced, stateOf } from './task-facts.ts'
+import { isTaskKept } from './upgrade.ts'
 
 /** Which side may write each observed task state: managers, agents or either. */
 const OWNER: Readonly<Record<TaskState, 'manager' | 'agent' | 'either' | 'nobody'>> = {
@@ -50,7 +51,6 @@ const ORPHAN_MS = 24 * 3_600_000
 const WRITTEN_ONCE = [
   'serviceId',
   'slot',
-  'spec',
   'specVersion',
   'serviceAnnotations',
   'endpoint',
@@ -109,7 +109,7 @@ export class TaskChecker implements StepChecker {
       yield* checkMade(step, after)
     } else {
       yield* checkDirections(before, after)
-      yield* checkWrittenOnce(before, after)
+      yield* checkWrittenOnce(step.before, before, after)
       if (!this.#wasCloned(after.nodeId)) yield* checkPorts(before, after)
     }
     yield* this.#checkOwner(step, before, after)
@@ -185,7 +185,8 @@ function* checkDirections(before: Task, after: Task): Iterable<string> {
     yield `T3: task ${id} moved from ${before.nodeId} to ${after.nodeId}`
 }
 
-function* checkWrittenOnce(before: Task, after: Task): Iterable<string> {
+function* checkWrittenOnce(view: Step['before'], before: Task, after: Task): Iterable<string> {
+  if (!isTaskKept(view, before.spec, after.spec)) yield `T1: spec of task ${after.id} changed`
   for (const field of WRITTEN_ONCE)
     if (before[field] !== after[field] && !isEqual(before[field], after[field]))
       yield `T1: ${field} of task ${after.id} changed`

@@ -4,8 +4,9 @@
  * - U2: a new task that ends within that period counts as a failure. Too many failures stop the
  *   update.
  * - U3: an update waits for `--update-delay` after each replica that it replaces.
- * - U4: the update's status makes only allowed transitions. A rollback restores exactly the
- *   previous spec. A failed rollback is paused, never rolled back.
+ * - U4: the update's status makes only allowed transitions. The managers roll back only a
+ *   change that has failed, unless its failure action keeps it. They restore exactly an earlier spec.
+ *   A failed rollback is paused, never rolled back.
  * - U5: a spec that worked becomes the target of a rollback, and one that failed does not. The
  *   history keeps each replaced spec unchanged.
  */
@@ -14,12 +15,13 @@ import { isEqual } from '../../../lib/equal.ts'
 import { isSameSpec } from '../../../manager/model/stacks.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task, UpdateStatus } from '../../../proto/gen/objects.ts'
-import { emptyUpdateConfig, type UpdateConfig } from '../../../proto/gen/specs.ts'
+import { emptyUpdateConfig, type ServiceSpec, type UpdateConfig } from '../../../proto/gen/specs.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { isReady, satisfiesAll } from './places.ts'
 import { isUnplaced, isWaiting, slotOf } from './slots.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
 import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
+import { isSpecKept } from './upgrade.ts'
 
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
@@ -52,9 +54,9 @@ export class UpdateChecker implements StepChecker {
     for (const id of step.services) {
       const [before, after] = [step.before.services.get(id), step.after.services.get(id)]
       if (before === undefined || after === undefined) continue
-      yield* checkStatus(before, after)
+      yield* checkStatus(step.before, before, after)
       yield* checkTarget(step, before, after)
-      yield* checkFormerSpecs(before, after)
+      yield* checkFormerSpecs(step.before, before, after)
       yield* checkEnd(step, before, after)
       yield* checkTooMany(step, before, after)
     }
@@ -71,45 +73,74 @@ export class UpdateChecker implements StepChecker {
  * Checks that the update status makes only allowed transitions, and that every change to the spec
  * also changes the spec version (rule U4).
  */
-function* checkStatus(before: Service, after: Service): Iterable<string> {
+function* checkStatus(view: View, before: Service, after: Service): Iterable<string> {
   const { id } = after
   const [was, is] = [stateAt(before), stateAt(after)]
   if (after.specVersion === before.specVersion) {
     if (was !== is && !FROM[is].includes(was) && !isByCompletion(before, is))
       yield `U4: the update of service ${id} was ${was} and is ${is}`
-    if (!isEqual(before.spec, after.spec) || !isEqual(before.previousSpec, after.previousSpec))
+    if (
+      !isSpecKept(view, before.spec, after.spec) ||
+      !isSpecKept(view, before.previousSpec, after.previousSpec)
+    )
       yield `U4: the specs of service ${id} changed without a new version`
     return
   }
-  const isByItself =
-    after.updateStatus?.targetSpecVersion === before.specVersion + 1 &&
-    after.updateStatus.message.includes('update rolled back due to')
-  if (!isByItself) return
+  const { targetSpecVersion, message = '' } = after.updateStatus ?? {}
+  if (targetSpecVersion !== before.specVersion + 1 || !message.startsWith('update rolled back'))
+    return
   if (was.startsWith('rollback') && was !== 'rollback-completed')
     yield `U4: a rollback of service ${id} was rolled back`
-  if (!asksForRollback(before))
+  if (message.startsWith('update rolled back because')) {
+    yield* checkVerdict(view, before, after)
+    return
+  }
+  if (before.spec?.update?.failureAction !== 'rollback')
     yield `U4: the update of service ${id} was rolled back without a request`
-  if (!isEqual(after.spec, before.previousSpec) || after.previousSpec !== undefined)
+  if (!isSpecKept(view, before.previousSpec, after.spec) || after.previousSpec !== undefined)
     yield `U4: service ${id} was rolled back, but not to the previous spec`
 }
 
-/** An update that a followed tag has begun is rolled back where another one would pause. */
-function asksForRollback({ spec, previousSpec, following }: Service): boolean {
-  const action = spec?.update?.failureAction ?? 'pause'
-  if (action !== 'pause') return action === 'rollback'
-  const label = spec?.annotations?.labels.get(FOLLOW_LABEL)
-  if (label === undefined || label.includes('rollback=false')) return false
+/** Checks a rollback after a verdict. It may undo several unproven changes, but no scaling since. */
+function* checkVerdict(view: View, before: Service, after: Service): Iterable<string> {
+  const { id, spec, previousSpec, history, verification } = before
+  if (verification?.change !== 'deployment' || !['open', 'failed'].includes(verification.state))
+    yield `U4: service ${id} was rolled back, but no change of it has failed`
+  const label = spec?.annotations?.labels.get(FOLLOW_LABEL) ?? ''
+  const isAsked = spec?.update?.failureAction === 'rollback'
+  if (!mayRollBack(spec) || (label.includes('rollback=false') && !isAsked && isFollowed(before)))
+    yield `U4: service ${id} was rolled back, although it asks to keep a failed change`
+  const isRestored = (former: ServiceSpec | undefined): boolean =>
+    [former?.mode, spec?.mode].some((mode) =>
+      isSpecKept(view, former && { ...former, mode }, after.spec),
+    )
+  if (![previousSpec, ...history.map((entry) => entry.spec)].some(isRestored))
+    yield `U4: service ${id} was rolled back, but not to an earlier spec`
+}
+
+/** Whether the spec names no failure action, or asks for a rollback. */
+export function mayRollBack(spec: ServiceSpec | undefined): boolean {
+  const { omitsAction = true, failureAction } = spec?.update ?? {}
+  return omitsAction || failureAction === 'rollback'
+}
+
+function isFollowed({ spec, previousSpec, following }: Service): boolean {
   const [image, old] = [spec, previousSpec].map((each) => each?.task?.container?.image)
   return image === following?.deployed && image !== old
 }
 
 /** Checks that a history keeps, for each revision, the spec that the service had then (rule U5). */
-function* checkFormerSpecs(before: Service, after: Service): Iterable<string> {
+function* checkFormerSpecs(view: View, before: Service, after: Service): Iterable<string> {
   if (after.specVersion === before.specVersion) return
   const known = [{ number: before.specVersion, spec: before.spec }, ...before.history]
   for (const { number, spec } of after.history) {
     const was = known.find((each) => each.number === number)
-    if (spec !== undefined && was !== undefined && !isSameSpec(spec, was.spec))
+    if (
+      spec !== undefined &&
+      was !== undefined &&
+      !isSameSpec(spec, was.spec) &&
+      !isSpecKept(view, was.spec, spec)
+    )
       yield `U5: revision ${number} of service ${after.id} has another spec than it had`
   }
 }

@@ -13,8 +13,9 @@ export const volumeMutants: readonly Mutant[] = [
   {
     name: 'lost-home-not-waited-for',
     file: 'manager/model/volumes/placement.ts',
-    search: '  if (!waitsForHome(view, volume)) return undefined\n',
-    replacement: '  if (nodeId) return undefined\n',
+    search: '  const state = view.nodes.get(nodeId) === undefined',
+    replacement:
+      '  if (nodeId) return undefined\n  const state = view.nodes.get(nodeId) === undefined',
     caughtBy: 'V2',
     why: 'a database starts on another node with an empty volume',
   },

@@ -34,6 +34,7 @@ function record(world: NotifyWorld, ...parts: readonly Partial<VolumeOutcome>[])
     labels: IN_SHOP,
     nodeId: 'm1',
     epoch: 2,
+    lastEpoch: 2,
     settings: emptyVolumeSettings,
     outcomes,
   }
@@ -67,7 +68,7 @@ test.each([1, 2, 3])('each switch is reported once, whoever leads (seed %s)', (s
   ])
 })
 
-test('a failover by an older version states no bound, and is reported only if it is recent', () => {
+test('a failover that states no bound is reported only if it is recent', () => {
   const world = new NotifyWorld().add()
   const endedMs = world.swarm.now
   world.run(11 * MINUTE_MS)

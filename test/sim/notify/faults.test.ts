@@ -38,7 +38,7 @@ test.each(Array.from({ length: 12 }, (_, seed) => seed))('seed %i', (seed) => {
   const deployAll = (some: readonly string[]): void =>
     deploy(world, ...some.map((image, at) => specOf(`shop_${at}`, image)))
   deployAll(images)
-  world.run(10_000)
+  world.run(MINUTE_MS)
   world.add()
   const expected: string[] = []
   for (let round = 1; round <= 6; round++) {

@@ -38,7 +38,7 @@ let world: NotifyWorld
 beforeEach(() => {
   world = new NotifyWorld()
   deploy(world, specOf('shop_web', 'web:1'), specOf('shop_db', 'db:1'))
-  world.run(10_000)
+  world.run(MINUTE_MS)
   world.add()
 })
 
@@ -94,7 +94,7 @@ describe('deployments', () => {
   test('each of two broken deployments gives one message, and so does the good one after them', () => {
     for (const image of ['broken:1', 'broken:2', 'web:2']) {
       deploy(world, specOf('shop_web', image), specOf('shop_db', image.replace('broken', 'crash')))
-      world.run(30_000)
+      world.run(MINUTE_MS)
     }
     expect(world.read()).toEqual([UNDONE, UNDONE, DEPLOYED])
     expect(world.arrivals[0]?.text).toMatch(/^shop_web: .*non-zero exit \(3\)/)
@@ -187,7 +187,7 @@ describe('deployments', () => {
     world.add('failures', { failuresOnly: true })
     put(specOf('solo', 'a'), 30_000)
     for (const image of ['web:2', 'broken', 'web:3', 'web:4'])
-      put(specOf('shop_web', image), 30_000)
+      put(specOf('shop_web', image), MINUTE_MS)
     expect(world.read('jobs')).toEqual([])
     expect(world.read('shop')).toEqual([DEPLOYED, UNDONE, DEPLOYED, DEPLOYED])
     expect(world.read('failures')).toEqual([UNDONE, DEPLOYED])
@@ -271,6 +271,7 @@ describe('backups', () => {
       labels: IN_SHOP,
       nodeId: 'm1',
       epoch: 1,
+      lastEpoch: 1,
       settings: emptyVolumeSettings,
       outcomes: [
         { ...outcome, id: 'old', endedWallMs: wallMs - MINUTE_MS },
@@ -295,6 +296,7 @@ describe('backups', () => {
       name: 'data',
       nodeId: 'm1',
       epoch: 1,
+      lastEpoch: 1,
       settings,
     }
     const get = (): SwarmVolume => defined(world.swarm.view.volumes.get('data'), 'it is stored')

@@ -163,12 +163,14 @@ function drawUpdate(
 ): UpdateConfig | undefined {
   const draw = drawBy(random)
   if (random.integer(6) === 0) return undefined
+  const omitsAction = last === 'rollback' && random.integer(4) === 0
   return {
     ...emptyUpdateConfig,
     parallelism: draw(0, 1, 1, 1, 2, 3),
     delayMs: draw(0, 0, 500, 3_000),
     monitorMs: draw(500, 1_000, 5_000),
-    failureAction: draw('pause', 'continue', last),
+    failureAction: omitsAction ? 'pause' : draw('pause', 'continue', last),
+    omitsAction,
     maxFailureRatio: draw(0, 0, 0.5),
     order: draw('unset', 'stop-first', 'start-first'),
   }
