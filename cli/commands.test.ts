@@ -586,7 +586,9 @@ describe('service', () => {
     const updated = await swarm.run('service', 'update', '--force', 'web')
     const removed = await swarm.run('service', 'rm', 'web', 'web')
 
-    expect(updated.out).toMatch(/^web\noverall progress: 1 out of 1 tasks\n[\s\S]*converged\n$/)
+    expect(updated.out).toMatch(
+      /^web\noverall progress: 1 out of 1 tasks\n[\s\S]*converged\nservice web: verified\n$/,
+    )
     expect(removed).toEqual({
       code: 1,
       out: 'web\n',

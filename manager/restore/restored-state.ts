@@ -21,6 +21,7 @@ import {
 import { toRestoredBranch } from '../model/following/branches.ts'
 import { withPause } from '../model/following/state.ts'
 import { listFollowed } from '../model/following/tag-status.ts'
+import { isPending, type Subject } from '../model/history/verification.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { toRestoredDestination } from '../model/notify/destinations.ts'
 import { withRestoredMark } from '../model/notify/swarm-name.ts'
@@ -57,6 +58,11 @@ export function listRestoreChanges(
     ...changeTasks(view, old),
     ...[...view.branches.list()].map(toRestoredBranch),
     ...changeServices(view),
+    ...[...view.stacks.list()]
+      .filter(isPending)
+      .map(
+        (stack): Change => ({ kind: 'update', table: 'stacks', object: withoutRollback(stack) }),
+      ),
     ...endPasses(view, wallMs),
     ...giveUpFloating(view),
     ...listScheduledJobs(view).map(
@@ -109,13 +115,21 @@ function changeServices(view: View): readonly Change[] {
   const paused = listFollowed(view)
     .filter(({ following }) => following.pause === 'none')
     .map(({ service, following }) => ({ ...service, following: withPause(following, 'restore') }))
-  const failing = [...view.services.list()].filter(({ routeFailure }) => routeFailure)
+  const failing = [...view.services.list()].filter((each) => each.routeFailure || isPending(each))
   const changed = new Map([...failing, ...paused].map((service) => [service.id, service]))
   return [...changed.values()].map((service) => ({
     kind: 'update',
     table: 'services',
-    object: { ...service, routeFailure: undefined },
+    object: withoutRollback({ ...service, routeFailure: undefined }),
   }))
+}
+
+/** A failure after a restore says nothing about a change that the backup caught during its watch. */
+function withoutRollback<T extends Subject>(subject: T): T {
+  const { verification } = subject
+  if (verification?.state !== 'open') return subject
+  const obstacle = 'the swarm was restored meanwhile'
+  return { ...subject, verification: { ...verification, obstacle, isAtomic: false, troubles: [] } }
 }
 
 /**

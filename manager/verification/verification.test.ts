@@ -31,6 +31,8 @@ import { newFacts } from '../problems/facts.ts'
 import { ProblemWatch } from '../problems/problem-watch.ts'
 import { findDeploymentProblems } from '../problems/routing/deployments.ts'
 import { FailureJudge } from '../problems/routing/failure-judge.ts'
+import { sortOldNodes } from '../restore/old-nodes.ts'
+import { listRestoreChanges } from '../restore/restored-state.ts'
 import { PROBES_MAX, RouteWatch } from './route-watch.ts'
 
 const ROLLED_BACK = 'the deployment of stack shop has failed, and is rolled back'
@@ -637,4 +639,17 @@ test('the managers remove a new stack whose atomic deployment fails', () => {
   shop.world.advance(5_000)
 
   expect(readImages()).toEqual({})
+})
+
+test('a restored swarm rolls back no change that its backup caught during the watch', () => {
+  deploy({ web: 'new', app: 'old' }, { request: { isAtomic: true } })
+  const { view, wallMs } = shop.world
+  const host = defined(view.nodes.get('n1'), 'the node')
+  const changes = listRestoreChanges(view, host, sortOldNodes(view, host, []), wallMs)
+  shop.world.write(changes.filter(({ table }) => table === 'stacks'))
+  isBroken = true
+
+  run(90)
+
+  expect([read()?.state, readImages()['web']]).toEqual(['failed', 'new'])
 })

@@ -15,7 +15,7 @@ import { getFormerSpec, isRestorable } from '../model/history/former-specs.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { isUpgraded, planUndo, undoUpdate } from '../model/history/undo.ts'
 import {
-  isRollbackDue,
+  isPending,
   isStack,
   judgeVerification,
   removesStack,
@@ -73,13 +73,6 @@ export function newVerificationReconciler(handleWrite: Handle<WriteRequest>): Re
 function parseKey(key: string): { readonly table: 'stacks' | 'services'; readonly id: string } {
   const [table, id = ''] = key.split('/')
   return { table: table === 'stacks' ? table : 'services', id }
-}
-
-function isPending(subject: Subject | undefined): boolean {
-  const verification = subject?.verification
-  return (
-    verification !== undefined && (verification.state === 'open' || isRollbackDue(verification))
-  )
 }
 
 function listTouchedServices({ view, changed: { all, ids } }: Round): readonly Service[] {

@@ -139,6 +139,14 @@ export function isRollbackDue(verification: Verification): boolean {
   return state === 'failed' && obstacle === '' && rollbackRevision === 0 && !isCommit
 }
 
+/** Returns whether the leader has yet to judge the subject's change, or to undo it. */
+export function isPending(subject: Subject | undefined): boolean {
+  const verification = subject?.verification
+  return (
+    verification !== undefined && (verification.state === 'open' || isRollbackDue(verification))
+  )
+}
+
 /** Returns whether the failure of an atomic deployment removes its stack. */
 export function removesStack({ isAtomic, formerRevision }: Verification): boolean {
   return isAtomic && formerRevision === 0
