@@ -9,10 +9,9 @@ import type { Reason } from '../lib/docker/refusals.ts'
 import { type Code, isCode, SwarmError } from '../lib/errors.ts'
 import { type Json, type JsonObject, parseJson } from '../lib/json/json.ts'
 import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
-import { CLIENT_VERSION, CLIENT_VERSION_HEADER } from '../rules/client-version.ts'
 import type { Connector } from './client-connector.ts'
 import type { Endpoint } from './client-endpoint.ts'
-import { checkDaemon } from './daemon-floor.ts'
+import { CLIENT_VERSION, checkDaemon } from './daemon-floor.ts'
 import { DaemonRefusal, parseRefusal } from './daemon-refusal.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
 import { readAllText } from './read-all.ts'
@@ -371,7 +370,7 @@ export class Client {
         // removes any field that an update omits. Without the header, the daemon keeps the fields
         // that Docker clients do not know.
         'User-Agent': 'tsswarm',
-        [CLIENT_VERSION_HEADER]: String(CLIENT_VERSION),
+        'Tsswarm-Version': String(CLIENT_VERSION),
         Host: endpoint.kind === 'tcp' ? `${endpoint.hostname}:${endpoint.port}` : 'tsswarm',
         ...(bearer === undefined ? {} : { Authorization: `Bearer ${bearer}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),

@@ -5,8 +5,8 @@ import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { CLIENT_VERSION } from '../rules/client-version.ts'
 import { runCli } from '../test/cli-world.ts'
+import { CLIENT_VERSION } from './daemon-floor.ts'
 
 const TOO_OLD = /^the daemon at \S+ is older than tsswarm 1\.0\.0, .* 'tsswarm upgrade' first\n$/
 

@@ -5,6 +5,9 @@
 import { SwarmError } from '../lib/errors.ts'
 import type { HttpReply } from './http.ts'
 
+/** The command states this with each request. It is the cluster version of the same build. */
+export const CLIENT_VERSION = 8
+
 /**
  * The builds before 1.0.0 called themselves 0.1.0 or 29.0.0. Later ones add their own version, as in
  * `29.0.0+1-0-0.3f9c2a1b`.

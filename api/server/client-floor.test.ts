@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
+import { CLIENT_VERSION } from '../../cli/daemon-floor.ts'
 import { CLUSTER_VERSION, OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
-import { CLIENT_VERSION } from '../../rules/client-version.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 
 const UNSTATED = { 'user-agent': 'tsswarm' }

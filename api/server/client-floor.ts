@@ -5,15 +5,15 @@
 import type { IncomingMessage } from 'node:http'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
-import { CLIENT_VERSION_HEADER } from '../../rules/client-version.ts'
 
+const HEADER = 'tsswarm-version'
 const ADVICE = "install the swarm's release on this computer, which 'tsswarm version' names"
 
 /** Throws if the client is known to be too old. Every client may ask for the daemon's version. */
 export function checkClient({ headers, url }: Pick<IncomingMessage, 'headers' | 'url'>): void {
   // The first builds sent this host, and no name of their own.
   const isNameless = headers.host === 'tsswarm' && headers['user-agent'] === undefined
-  const isTooOld = isNameless || Number(headers[CLIENT_VERSION_HEADER]) < OLDEST_VERSION
+  const isTooOld = isNameless || Number(headers[HEADER]) < OLDEST_VERSION
   if (isTooOld && url !== '/version' && url !== '/_ping')
     throw refusal(`this tsswarm command is too old for the swarm: ${ADVICE}`, 'failed-precondition')
 }
@@ -26,7 +26,7 @@ export function adviseClient(
   error: unknown,
   { headers }: Pick<IncomingMessage, 'headers'>,
 ): unknown {
-  const isUnstated = headers['user-agent'] === 'tsswarm' && !(CLIENT_VERSION_HEADER in headers)
+  const isUnstated = headers['user-agent'] === 'tsswarm' && !(HEADER in headers)
   if (!isUnstated || !(error instanceof SwarmError) || !error.facts['isUnknown']) return error
   const message = `${error.message}: this tsswarm command is too old for the swarm: ${ADVICE}`
   return new SwarmError(error.code, message, { cause: error })

@@ -283,12 +283,13 @@ test('no tool swaps or drops a volume', async () => {
   const mounting = (mount: string, data = {}) =>
     shop({ volumes: [mount] }, { volumes: { data, other: {} } })
   const refused = /^ERROR .*volume shop_data at \/data.*ask a person/s
+  const swapped = /^ERROR .*would swap volume shop_data for.*ask a person/s
   await deploy(agent, shop())
   expect(await deploy(agent, mounting('data:/data'))).toContain('revision 2')
 
   expect(await agent.call('rollback', { name: 'shop', revision: 1, Detach: true })).toMatch(refused)
-  expect(await deploy(agent, mounting('other:/data'))).toMatch(refused)
-  expect(await deploy(agent, mounting('data:/data', { name: 'new' }))).toMatch(refused)
+  expect(await deploy(agent, mounting('other:/data'))).toMatch(swapped)
+  expect(await deploy(agent, mounting('data:/data', { name: 'new' }))).toMatch(swapped)
   expect(await deploy(agent, shop())).toMatch(refused)
   expect(await deploy(agent, mounting('data:/data:ro'))).toContain('revision 3')
 })

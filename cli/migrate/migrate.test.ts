@@ -363,7 +363,7 @@ describe('a volume', () => {
     expect(await plan()).toContain('BLOCKED: volume data is on alpha, beta')
   })
 
-  test('that replicas share must not be split, unless they only read it', async () => {
+  test('that replicas share gets one home, unless they only read it', async () => {
     addService('shop_web', ['beta', 'beta'], DATA)
     addService(
       'blog_web',
@@ -372,7 +372,7 @@ describe('a volume', () => {
     )
     for (const name of ['data', 'pages']) addVolume(name, 'beta')
 
-    expect(await plan('shop')).toContain("BLOCKED: volume data is used on 1 of Docker's nodes")
+    expect((await plan('shop')).match(/data is copied|BLOCKED/g)).toEqual(['data is copied'])
     expect(await plan('shop --skip-volume data')).toContain('data is not copied, and starts empty')
     expect((await plan('blog')).match(/pages is copied/g)).toHaveLength(2)
   })

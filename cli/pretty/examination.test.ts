@@ -110,8 +110,7 @@ test('the command combines partial reports, and exits with 1 if there is a probl
   ]
   const body = Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
   const daemon = await ScriptedDaemon.start(({ call }) => ({
-    // A released daemon does not know the table of services.
-    status: call.includes('/protection') ? 404 : 200,
+    status: call.includes('/protection') ? 403 : 200,
     body: call.endsWith('examine') ? body : [],
   }))
 
