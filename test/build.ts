@@ -35,6 +35,7 @@ import {
   emptyNodeDescription,
   emptyNodeStatus,
   emptyRootCa,
+  emptyRouterStatus,
   emptySecret,
   emptyService,
   emptyStack,
@@ -287,7 +288,7 @@ const NODE: Node = {
   ...emptyNode,
   meta: emptyMeta,
   spec: { ...emptyNodeSpec, annotations: emptyAnnotations },
-  description: { ...emptyNodeDescription, platform: emptyPlatform, resources: emptyResources },
+  description: { ...emptyNodeDescription, platform: emptyPlatform, resources: emptyResources, router: emptyRouterStatus },
   status: emptyNodeStatus,
   member: emptyMember,
 }
@@ -382,7 +383,7 @@ function build<T>(template: T, base: NoInfer<T>, parts: readonly Part<NoInfer<T>
   let built: unknown = base
   for (const part of parts) built = merged(template, built, part)
   // The cast is safe, because `merged()` supplies a default for every field that the test omitted.
-  return frozen(built) as T
+  return frozen(built as T)
 }
 
 function merged(template: unknown, base: unknown, part: unknown): unknown {

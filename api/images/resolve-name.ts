@@ -52,14 +52,9 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
     const found = new ImageHolders(await backend.read('stale')).find(reference)
     if (found === undefined) throw cause
     // A registry that is down, or wants a login, may well have the name.
-    if (found !== 'ambiguous' && holders.isStray(found) && !isCode(cause, 'not-found'))
+    if (holders.isStray(found) && !isCode(cause, 'not-found'))
       throw newStrayBuild(name, found, `, and its registry failed (${messageOf(cause)})`)
-    if (found !== 'ambiguous') return toResolved(found)
-    throw new SwarmError(
-      'failed-precondition',
-      `different images were loaded into the nodes as ${name}: give one of them another tag`,
-      { cause },
-    )
+    return toResolved(found)
   }
 }
 

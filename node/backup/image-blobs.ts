@@ -46,7 +46,6 @@ export class ImageBlobs {
   /** Notes the image's blobs, or notes the image as missing if no node sends its manifests. */
   async add({ name, pinned, isBuilt, holders }: UnpublishedImage): Promise<void> {
     try {
-      if (pinned === undefined) throw new Error('the nodes have different images under this tag')
       const source = { image: pinned, holders }
       const top = await this.#readDocument(source, '')
       for (const { digest, sizeBytes } of [top, ...(await this.#listParts(source, top))])

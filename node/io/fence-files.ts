@@ -3,7 +3,7 @@
  * leases, and the keeper notes which tasks it has stopped. Both are files in the run directory, so
  * each side finds them after its own restart, and a keeper that was away never acts on old times.
  */
-import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { findJsonFile } from '../../lib/io/json-file.ts'
 import { readText } from '../../lib/io/read-text.ts'
@@ -50,11 +50,6 @@ export class FenceFiles {
         : [],
     )
     return leases ?? []
-  }
-
-  /** Returns the wall-clock time at which the leases were written, or 0 if there are none. */
-  readWrittenMs(): number {
-    return statSync(this.#leases, { throwIfNoEntry: false })?.mtimeMs ?? 0
   }
 
   markStopped(taskId: string): void {

@@ -6,10 +6,7 @@ const GRACE_MIN_MS = 2 * SECOND_MS
 export const RESTART_RETURN_MS: number = 60 * SECOND_MS
 /** The managers wait no longer than this, whatever a node announces. */
 const RETURN_MAX_MS = 3_600 * SECOND_MS
-/**
- * A manager confirms a goodbye by ending the stream without an error. One of an older release also
- * does that when it gives up after 10 s, so only an end within this time counts.
- */
+/** A manager confirms a goodbye by ending the stream without an error. A node waits this long. */
 export const GOODBYE_ANSWER_MS: number = 5 * SECOND_MS
 /**
  * Before `tsswarm upgrade` restarts a manager that the quorum needs, it writes a number of

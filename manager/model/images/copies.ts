@@ -41,7 +41,7 @@ export function listScarceImages(view: View): readonly ScarceImage[] {
   const used = listUsedImages(view).map((each) => all.pin(each))
   return [...new Map(used.map((each) => [each.digest, each]))].flatMap(([digest, reference]) => {
     const found = digest === undefined ? undefined : all.find(reference)
-    if (typeof found !== 'object') return []
+    if (found === undefined) return []
     const holders = all.listNodes(reference)
     const senders = holders.filter(canServe)
     if (senders.length >= COPIES_MIN) return []

@@ -47,18 +47,14 @@ export class ImageHolders {
 
   /**
    * Returns the image that a reference means among the nodes' images. A builder's tag wins, and
-   * then the one that was set last. Older nodes report no times, so their tags can be `ambiguous`.
+   * then the one that was set last.
    */
-  find(reference: ImageReference): HeldImage | 'ambiguous' | undefined {
+  find(reference: ImageReference): HeldImage | undefined {
     const all = this.#list(reference)
     if (reference.digest !== undefined) return all[0]
     const trusted = all.filter((each) => isBuilder(each.node))
     const held = trusted.length > 0 ? trusted : all
-    const served = held.filter(({ node }) => canServe(node))
-    if (served.some(({ image }) => image.origin === undefined)) return findAgreed(served)
-    return [...held, ...this.#listOrphans(reference)]
-      .filter(({ image }) => image.origin !== undefined)
-      .sort(newestFirst)[0]
+    return [...held, ...this.#listOrphans(reference)].sort(newestFirst)[0]
   }
 
   /**
@@ -67,7 +63,7 @@ export class ImageHolders {
    */
   findPreferred(reference: ImageReference): HeldImage | undefined {
     const found = this.find(reference)
-    if (typeof found !== 'object' || found.image.origin === undefined) return undefined
+    if (found?.image.origin === undefined) return undefined
     if (reference.digest !== undefined) return this.isPrivate(reference) ? found : undefined
     if (found.image.name !== '' && found.image.origin.pushed) return undefined
     const isOfBuilder = (held: HeldImage): boolean =>
@@ -85,7 +81,7 @@ export class ImageHolders {
     if (reference.registry !== DOCKER_HUB || isPlainName(reference) || reference.digest)
       return undefined
     const found = this.find(reference)
-    return typeof found === 'object' && this.isStray(found) ? found : undefined
+    return found !== undefined && this.isStray(found) ? found : undefined
   }
 
   /** Returns the newest image with this tag, if it does not count because of the node that built it. */
@@ -194,13 +190,6 @@ export function describeHolders(nodes: readonly Node[]): string {
     `only on ${names.length > 0 ? `${names.join(', ')} and ` : ''}${last}`,
     ...down.map((node) => `${nameOfNode(node)} is down`),
   ].join(', and ')
-}
-
-/** Images on managers take precedence over those on workers. */
-function findAgreed(held: readonly HeldImage[]): HeldImage | 'ambiguous' | undefined {
-  const ofManagers = held.filter(({ node }) => node.member !== undefined)
-  const [first, ...others] = ofManagers.length > 0 ? ofManagers : held
-  return others.every(({ image }) => image.digest === first?.image.digest) ? first : 'ambiguous'
 }
 
 function newestFirst({ image: a }: HeldImage, { image: b }: HeldImage): number {

@@ -10,8 +10,8 @@ import { ImageHolders } from './holders.ts'
 export type UnpublishedImage = {
   /** The name that a restore gives the image: its tag if that still means it, or else its digest. */
   readonly name: string
-  /** The name with the digest. Undefined if the nodes disagree about a tag. */
-  readonly pinned: string | undefined
+  /** The name with the digest. */
+  readonly pinned: string
   readonly isBuilt: boolean
   readonly holders: readonly Node[]
 }
@@ -32,7 +32,7 @@ export function findBackupReader(
   const key = imageKey(image)
   const isAllowed =
     view.nodes.get(nodeId)?.member !== undefined &&
-    listUnpublishedImages(view).some(({ pinned }) => pinned && imageKey(pinned) === key)
+    listUnpublishedImages(view).some(({ pinned }) => imageKey(pinned) === key)
   return isAllowed ? { allowed: true, credentials: true } : undefined
 }
 
@@ -40,14 +40,12 @@ function describe(all: ImageHolders, reference: ImageReference): UnpublishedImag
   const found = all.find(reference)
   if (found === undefined) return undefined
   const tag = { ...reference, digest: undefined }
-  if (found === 'ambiguous')
-    return { name: formatReference(tag), pinned: undefined, isBuilt: false, holders: [] }
   const { digest, origin } = found.image
   const byDigest = { ...reference, tag: undefined, digest }
   const tagged = reference.tag === undefined ? undefined : all.find(tag)
   // The tag of a pushed image belongs to its registry.
   const hasTag =
-    typeof tagged === 'object' && tagged.image.digest === digest && !tagged.image.origin?.pushed
+    tagged?.image.digest === digest && !tagged.image.origin?.pushed
   return {
     name: formatReference(hasTag ? tag : byDigest),
     pinned: formatReference(byDigest),
