@@ -23,7 +23,7 @@ test('a requested rotation must contain the next root, which replaces an earlier
     ...old,
     next,
   })
-  expect(() => planRotation(before, { ...emptyClusterUpdate, spec })).toThrow(/cannot rotate/)
+  expect(() => planRotation(before, { ...emptyClusterUpdate, spec })).toThrow(/has no new root/)
 })
 
 test('during a rotation both roots are trusted, and the next one signs', () => {

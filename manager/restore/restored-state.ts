@@ -93,7 +93,7 @@ function changeCluster(view: View, host: Node, { replaced }: OldNodes, wallMs: n
   const object = {
     ...(replaced === undefined ? stored : revoke(stored, replaced, wallMs)),
     epoch: getUnusedEpoch(stored.epoch, wallMs),
-    spec: stored.spec && withRestoredMark({ ...stored.spec, waitsForVolumes: true }, host),
+    spec: stored.spec && withRestoredMark(stored.spec, host),
     backupSchedule: toRestoredSchedule(getBackupSchedule(view), hasScheduledVolume(view)),
   }
   return { kind: 'update', table: 'clusters', object }

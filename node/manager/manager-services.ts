@@ -287,9 +287,9 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     volumeHomesService,
     {
-      release: async ({ name, canKeep }, call) => {
+      release: async ({ name }, call) => {
         const caller = callerOf(call, anyRole)
-        const volumeChange = planRelease(await host.read(), caller.nodeId, name, canKeep)
+        const volumeChange = planRelease(await host.read(), caller.nodeId, name)
         if (volumeChange !== undefined)
           await host.write({ caller, body: { kind: 'volumeChange', volumeChange } })
         return { isKept: volumeChange?.action?.kind === 'remove' }

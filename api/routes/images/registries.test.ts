@@ -60,10 +60,6 @@ test('a name that no registry has resolves to an image that was loaded into a no
     Platforms: [{ os: 'linux', architecture: 'amd64' }],
   })
   expect(await ask()).toMatchObject({ status: 401 })
-  const other = `sha256:${'cd'.repeat(32)}`
-  expect(await ask(worker('n3', loaded.digest), worker('n4', other))).toMatchObject({
-    body: { message: expect.stringContaining('different images were loaded') },
-  })
 })
 
 test('an image that was loaded here is not replaced by that of another node', async () => {

@@ -193,7 +193,7 @@ function judgeImage(survey: Survey, service: Service, nodeId: string): readonly 
   const reference = given && images.pin(given)
   const found = reference && images.find(reference)
   if (reference === undefined || found === undefined) return []
-  if (found !== 'ambiguous' && found.image.origin?.pushed) return []
+  if (found.image.origin?.pushed) return []
   const holders = images.listNodes(reference)
   survey.spend(3 * holders.length)
   const senders = holders.filter(canServe)
