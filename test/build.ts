@@ -288,7 +288,12 @@ const NODE: Node = {
   ...emptyNode,
   meta: emptyMeta,
   spec: { ...emptyNodeSpec, annotations: emptyAnnotations },
-  description: { ...emptyNodeDescription, platform: emptyPlatform, resources: emptyResources, router: emptyRouterStatus },
+  description: {
+    ...emptyNodeDescription,
+    platform: emptyPlatform,
+    resources: emptyResources,
+    router: emptyRouterStatus,
+  },
   status: emptyNodeStatus,
   member: emptyMember,
 }

@@ -44,8 +44,7 @@ function describe(all: ImageHolders, reference: ImageReference): UnpublishedImag
   const byDigest = { ...reference, tag: undefined, digest }
   const tagged = reference.tag === undefined ? undefined : all.find(tag)
   // The tag of a pushed image belongs to its registry.
-  const hasTag =
-    tagged?.image.digest === digest && !tagged.image.origin?.pushed
+  const hasTag = tagged?.image.digest === digest && !tagged.image.origin?.pushed
   return {
     name: formatReference(hasTag ? tag : byDigest),
     pinned: formatReference(byDigest),
