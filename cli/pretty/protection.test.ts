@@ -5,7 +5,7 @@ import { judgeServices } from '../../manager/model/survival/survival.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
-import { emptyProductionUpdate, emptyVolumeProduction } from '../../proto/gen/production.ts'
+import { emptyProduction, emptyProductionUpdate } from '../../proto/gen/production.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import {
   emptyNetworkAttachment,
@@ -63,6 +63,7 @@ const asWorker = (number: number) => host(number, { member: undefined, spec: { r
 const withOthers = (part: Parameters<typeof host>[1]) => [host(1), host(2, part), host(3, part)]
 
 const PINNED = { task: { placement: { constraints: ['node.hostname == h1'] } } }
+const STOP_FIRST = { update: { order: 'stop-first' } } as const
 const ONE_MANAGER = [host(1), asWorker(2), asWorker(3)]
 const PUBLIC = [host(1), host(2, { status: { addr: '203.0.113.2' } }), host(3)]
 const BUILT = { task: { container: { image: `shop:7@${digestOfBuild(1)}` } } }
@@ -92,7 +93,7 @@ const BARE = 'no: one copy of its data | all data | none | '
 const UPDATE = 'service update'
 const ADD = 'machine add HOST'
 const MIRROR = 'volume update data --mirrors 1'
-const BACK_UP = 'swarm update --production --backup-to REPOSITORY'
+const BACK_UP = 'swarm update --backup-to REPOSITORY'
 const NAMED = '--mount-add type=volume,source=shop_db-data,target=/data shop_db'
 
 /** The row of `shop_db`, and the commands without `tsswarm`. A `!` marks a serious weakness. */
@@ -223,8 +224,8 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     { volume: { ...PLAIN, users: [], settings: { ...emptyVolumeSettings, perNode: true } } },
     'yes, restarts elsewhere | its per-node files',
   ],
-  ['a plain volume', { volume: PLAIN }, BARE, `!${MIRROR}`, `!${BACK_UP}`],
-  ['a mirror and backups', { volume: SAFE }, `${MIRRORED} | 6 days back | `],
+  ['a plain volume', { volume: PLAIN, cluster: IN_PRODUCTION }, BARE, `!${MIRROR}`, `!${BACK_UP}`],
+  ['a mirror and backups', { volume: SAFE }, `${MIRRORED} | 6 days back, daily | `],
   [
     'a mirror and no restarts',
     { volume: SAFE, spec: { task: { restart: { condition: 'none' } } } },
@@ -317,7 +318,11 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     `${MIRRORED} | not of`,
     'backup run',
   ],
-  ['the same in production', { volume: NEW, cluster: IN_PRODUCTION }, `${MIRRORED} | being set up`],
+  [
+    'the same with an address',
+    { volume: NEW, cluster: { production: { ...emptyProduction, backupTo: '/b' } } },
+    `${MIRRORED} | being set up`,
+  ],
   [
     'backups in a swarm without one',
     { volume: SAFE, cluster: { backupSchedule: emptyBackupSchedule } },
@@ -334,12 +339,43 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
   [
     'protection that its user has turned off',
     {
-      volume: { ...PLAIN, production: { ...emptyVolumeProduction, chosen: ['mirrors', 'backup'] } },
+      volume: { ...PLAIN, stated: { ...emptyVolumeSettings, off: ['mirrors', 'backup'] } },
       cluster: IN_PRODUCTION,
     },
     BARE,
     MIRROR,
     'volume update data --backup-to REPOSITORY --password-secret SECRET --backup-interval 24h --backup-stop',
+  ],
+  ['a plain volume without production settings', { volume: PLAIN }, BARE, MIRROR, BACK_UP],
+  [
+    'a plain volume from before the upgrade',
+    { volume: { ...PLAIN, withheld: ['form', 'checkpoints'] }, cluster: IN_PRODUCTION },
+    BARE,
+    `${MIRROR} --checkpoints`,
+    BACK_UP,
+  ],
+  [
+    'a mirror without checkpoints from before the upgrade',
+    {
+      volume: {
+        ...SAFE,
+        settings: { ...emptyVolumeSettings, ...SAFE.settings, checkpoints: false },
+        withheld: ['checkpoints'],
+      },
+      cluster: IN_PRODUCTION,
+    },
+    MIRRORED,
+    'volume update data --checkpoints',
+  ],
+  [
+    'a reach from before the upgrade',
+    {
+      spec: {
+        task: { container: { reach: ['cloud-metadata', 'swarm-ports'], inheritsReach: true } },
+      },
+    },
+    RESTARTS,
+    `${UPDATE} --reach-rm cloud-metadata --reach-rm swarm-ports shop_db`,
   ],
   [
     'a database port on a public address',
@@ -371,7 +407,12 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
   ],
   [
     'a port in host mode',
-    publishing({ targetPort: 80, publishedPort: 8080, publishMode: 'host' }),
+    {
+      spec: {
+        ...publishing({ targetPort: 80, publishedPort: 8080, publishMode: 'host' }).spec,
+        ...STOP_FIRST,
+      },
+    },
     'no: its port moves',
     `${UPDATE} --publish-rm target=80,protocol=tcp,mode=host --publish-add published=8080,target=80,protocol=tcp shop_db`,
   ],
@@ -461,7 +502,7 @@ test.each(CASES.filter(([, , , command]) => command).map(([name, shop]) => ({ na
           await parse(words)
           const productionUpdate = {
             ...emptyProductionUpdate,
-            isOn: true,
+            onlyBackups: true,
             backupTo: words.at(-1) ?? '',
           }
           await swarm.backend.write({ kind: 'productionUpdate', productionUpdate })
@@ -497,7 +538,7 @@ test.each([
 
   const found = judgeShop({
     key: 'proxy',
-    spec: { ...spec, task: { container: { mounts } } },
+    spec: { ...spec, ...STOP_FIRST, task: { container: { mounts } } },
     others,
   })
 
@@ -591,6 +632,15 @@ test.each([
 
   expect([Services.length + Omitted, Omitted > 0]).toEqual([10_000, isCut])
   expect(Services.every(({ Survives }) => Survives === 'yes')).toBe(true)
+})
+
+test('the table says what the only host lacks for mirrors and backups', () => {
+  const nodes = [host(1, { description: { volumeSupport: emptyVolumeSupport } })]
+
+  const { Notes, Weaknesses } = judgeShop({ volume: SAVED, nodes, cluster: IN_PRODUCTION })
+
+  expect(Notes.join()).toContain('install qemu-storage-daemon')
+  expect(Weaknesses.map(({ Message }) => Message).join()).toContain('lacks restic: install it')
 })
 
 test('the notes name what a service may reach', () => {

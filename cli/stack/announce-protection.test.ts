@@ -96,8 +96,7 @@ test.each<[string, (asked: number) => Told, readonly string[], number, RegExp]>(
   ],
   ['no longer than --timeout', () => ({ body: WAITING }), ['--timeout', '5s'], 6, /Being set up/],
   ['not with --detach', () => ({ body: WAITING }), ['--detach'], 1, /^\nSERVICE/],
-  ['only in production', () => ({ body: { ...WAITING, Production: false } }), [], 1, /^\nSERVICE/],
-  ['not for a token without the right', () => ({ status: 403 }), [], 1, /^$/],
+  ['without mirrors too', () => ({ body: { ...WAITING, Production: false } }), [], 121, /^waiting/],
   ['not without the right', () => ({ status: 403 }), [], 1, /^$/],
 ])('a deployment waits for its protection: %s', async (_, answer, flags, reads, ending) => {
   let asked = 0
@@ -106,7 +105,7 @@ test.each<[string, (asked: number) => Told, readonly string[], number, RegExp]>(
       ? answer(++asked)
       : call === 'POST /tsswarm/v1/stacks/app'
         ? { body: { Name: 'app', Revision: 1, Changes: [] } }
-        : { status: 404, body: { message: 'page not found' } },
+        : { status: call.endsWith('/settings') ? 403 : 404 },
   )
   onTestFinished(() => daemon.close())
 
@@ -125,7 +124,7 @@ test.each([[[]], [['--quiet']], [['--json']]])(
         ? { body: { ...SETTLED, Warnings: ['volume d got no point'] } }
         : call === 'POST /tsswarm/v1/stacks/app'
           ? { body: { Name: 'app', Revision: 2, Changes } }
-          : { status: 404, body: { message: 'page not found' } },
+          : { status: call.endsWith('/settings') ? 403 : 404 },
     )
     onTestFinished(() => daemon.close())
 
@@ -136,7 +135,7 @@ test.each([[[]], [['--quiet']], [['--json']]])(
 )
 
 test.each<[string, Shop, number, RegExp]>([
-  ['without production settings', { volume: PLAIN }, 0, /no problem, but .*2 risks \(2 serious\)/],
+  ['without production settings', { volume: PLAIN }, 0, /no problem, but .*2 risks\n$/],
   ['with them', { volume: PLAIN, cluster: IN_PRODUCTION }, 1, /2 risks \(2 serious\)\n$/],
   ['with them and protected data', { volume: SAFE, cluster: IN_PRODUCTION }, 0, /no problem\n$/],
 ])('doctor shows the table %s', async (_, shop, exitCode, end) => {

@@ -94,7 +94,11 @@ test.each([
 ])('a plan and a deployment say that a %s volume leaves its data behind', async (_, file) => {
   await deploySafely()
 
-  for (const { err } of [await swarm.deploy(file, '--plan'), await swarm.deploy(file)])
+  const flags = ['--leave-volume', 'shop_data']
+  for (const { err } of [
+    await swarm.deploy(file, '--plan', ...flags),
+    await swarm.deploy(file, ...flags),
+  ])
     expect(err).toContain('warning: shop_db no longer mounts volume shop_data')
 })
 
@@ -119,7 +123,10 @@ test('a stack that is removed and deployed again has its protection, or names th
   expect((await swarm.deploy(PLAIN)).err).toContain(KEPT)
   expect(getProtection()).toEqual(protection)
   await swarm.cli.run('stack', 'rm', 'shop')
-  await swarm.cli.run('secret', 'rm', 'shop_key')
+  expect((await swarm.cli.run('secret', 'rm', 'shop_key')).code).toBe(1)
+  // A swarm may have lost the secret before its upgrade.
+  for (const { id } of swarm.view().secrets.list())
+    swarm.cli.backend.commit([{ kind: 'remove', table: 'secrets', id }])
   expect((await swarm.deploy(PLAIN)).err).toMatch(/its backups cannot run: .*shop_key/)
 })
 

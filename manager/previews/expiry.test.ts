@@ -245,7 +245,8 @@ test.each<[string, (swarm: Swarm) => unknown]>([
       const volumeOptions = new Map(
         Object.entries({ type: 'nfs', device: ':/a', o: 'addr=192.0.2.1' }),
       )
-      swarm.deploy({ mounts: [volumeMount(DATA, { volumeOptions })] })
+      const wanted = { mounts: [volumeMount(DATA, { volumeOptions })] }
+      swarm.deploy(wanted, NO_EXPIRY).deploy(wanted, { makesPreview: true })
     },
   ],
   [
@@ -260,7 +261,7 @@ test.each<[string, (swarm: Swarm) => unknown]>([
     'was named by a waiting service before',
     (swarm) => [
       swarm.create('tool', { mounts: [DATA], mode: 'global', on: 'none' }),
-      swarm.deploy(),
+      swarm.deploy({ mounts: [volumeMount(DATA, { readOnly: true })] }),
       swarm.remove('tool'),
     ],
   ],

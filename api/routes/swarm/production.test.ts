@@ -1,5 +1,6 @@
 /** Tests the plan of the production settings and their rights. */
 import { expect, onTestFinished, test } from 'vitest'
+import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import { FORMER_REPLIES } from '../../../migrations/api/former-replies.ts'
 import { StackSwarm } from '../../../test/stack-swarm.ts'
 import { specOf, TokenWorld } from '../../../test/token-world.ts'
@@ -25,9 +26,8 @@ test('a plan names each volume and changes nothing, and no file has to repeat it
   })
   await swarm.postAsDocker('/tsswarm/v1/production', BODY)
   expect((await swarm.deploy(FILE)).err).not.toContain('keeps the settings')
-  expect((await swarm.cli.run('volume', 'update', '--mirrors', '0', 'other')).err).toContain(
-    'write "mirrors: 0"',
-  )
+  await swarm.cli.run('volume', 'update', '--mirrors', '0', 'other')
+  expect(findVolume(swarm.view(), 'other')?.stated?.off).toEqual(['mirrors'])
 })
 
 test('the command of the previous version learns that folders and previews are safe', async () => {
