@@ -155,7 +155,6 @@ async function refuseStandalone(): Promise<never> {
 const noStandalone: StandaloneContainers = {
   listWarnings: () => [],
   bridge: { subnet: '', gateway: '' },
-  hasShield: false,
   plugins: [],
   list: () => [],
   create: refuseStandalone,

@@ -39,7 +39,6 @@ const SIGKILL_EXIT_CODE = 137
 export class TestStandaloneRuntime implements StandaloneRuntime {
   readonly routes: readonly string[] = []
   readonly bridge = { subnet: '172.28.0.0/20', gateway: '172.28.0.1' }
-  hasShield = false
   plugins: StandaloneRuntime['plugins'] = NO_PLUGINS
   readonly containers: Map<string, Container> = new Map()
   readonly tasks: Map<string, Task> = new Map()

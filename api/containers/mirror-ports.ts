@@ -6,10 +6,10 @@ import type { WantedStandalone } from '../../engine/standalone/model/requests.ts
 import { refusal } from '../../lib/errors.ts'
 import { MIRROR_PORTS } from '../../rules/data/mirror.ts'
 
-/** Refuses a port or range that has a port of mirrors on a node with a shield. A host outside a swarm only warns. */
+/** Refuses a port or range that has a port of mirrors in a swarm. A host outside a swarm only warns. */
 export function checkMirrorPorts(
   { ports, options }: Pick<WantedStandalone, 'ports' | 'options'>,
-  hasShield: boolean,
+  isInSwarm: boolean,
 ): readonly string[] {
   const { first, last } = MIRROR_PORTS
   const port = ports.find(
@@ -20,6 +20,6 @@ export function checkMirrorPorts(
   )
   if (port === undefined) return []
   const message = `the container publishes port ${Math.max(port.publishedPort, first)}/tcp, which mirrors of volumes need: choose a port outside ${first} to ${last}`
-  if (hasShield) throw refusal(message)
+  if (isInSwarm) throw refusal(message)
   return [message]
 }

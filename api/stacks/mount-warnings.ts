@@ -11,11 +11,10 @@ import { matchesPlacement } from '../../manager/model/outdated-task.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
 import { isSystemPath } from '../../manager/model/survival/system-paths.ts'
 import { findLimitedVolume } from '../../manager/model/volumes/databases.ts'
-import { isSoleUser, mounterOf } from '../../manager/model/volumes/homes.ts'
+import { mounterOf } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
-import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 
 /** `view` is the state after the request. */
 export function listMountWarnings(
@@ -80,19 +79,10 @@ function listOverlaps(view: View, service: Service): readonly string[] {
       `volume ${limited} allows only one writer, so ${what} of ${nameOf(service)} stops the old task first, despite start-first`,
     ]
   const isAlone = mode?.kind !== 'replicated' || getMostReplicas(service.spec) === 1
-  const volumes = listVolumeMounts(mounterOf(service, 1)).filter(
-    (mount) =>
-      mount.isWritable &&
-      !mount.source.includes('.Task.ID') &&
-      (isAlone || isSoleUser(service, mount)),
-  )
-  const places = [
-    ...new Set(volumes.map(({ source }) => `volume ${source}`)),
-    ...(isAlone ? listWrittenPaths(service) : []),
-  ]
+  const places = isAlone ? listWrittenPaths(service) : []
   if (places.length === 0) return []
   return [
-    `with start-first, two tasks of ${nameOf(service)} write to ${places.join(' and ')} during ${what}, so use the order stop-first if its program keeps state there`,
+    `with start-first, two tasks of ${nameOf(service)} write to ${places.join(' and ')} during ${what}, so use the order stop-first if that holds a database`,
   ]
 }
 

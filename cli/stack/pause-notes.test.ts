@@ -54,18 +54,13 @@ test('the plan names the line that avoids the pause, unless the volume holds a d
   expect((await planSecond('volumes: [data:/var/lib/mysql]')).plan).not.toContain('start-first')
 })
 
-test.each(['', `${UPLOADS}, deploy: { replicas: 2 }`])('nothing is said about %j', async (web) => {
+test.each([
+  '',
+  `${UPLOADS}, deploy: { replicas: 2 }`,
+  `${UPLOADS}, deploy: { update_config: { order: start-first } }`,
+])('nothing is said about %j', async (web) => {
   expect(await planSecond(web)).toEqual({
     plan: expect.not.stringMatching(/task first|start-first/),
     isWeakness: false,
   })
-})
-
-test('start-first on a volume gets a warning, and no note of a pause', async () => {
-  const { plan } = await planSecond(`${UPLOADS}, deploy: { update_config: { order: start-first } }`)
-
-  expect(plan).toContain(
-    'warning: with start-first, two tasks of shop_web write to volume shop_data',
-  )
-  expect(plan).not.toContain('task first')
 })

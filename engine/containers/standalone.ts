@@ -91,10 +91,6 @@ export class ContainerdStandalone implements StandaloneRuntime {
     return this.#options.host.facts.bridge
   }
 
-  get hasShield(): boolean {
-    return this.#options.host.facts.hasShield === true
-  }
-
   get routes(): readonly string[] {
     return this.#options.host.facts.routes
   }

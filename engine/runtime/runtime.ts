@@ -187,8 +187,6 @@ export interface StandaloneRuntime {
    * them.
    */
   readonly routes: readonly string[]
-  /** Whether the node is in a swarm that has closed its ports (`engine/network/shield.ts`). */
-  readonly hasShield: boolean
   readonly plugins: Omit<NetworkPlugins, 'join' | 'listWarnings'>
   /** Creates the container from an image that is already on this node, but starts nothing. */
   prepare(task: Task, options: StandaloneOptions): Promise<void>

@@ -26,8 +26,6 @@ export interface StandaloneContainers {
    * The subnet of this node's default network `bridge`, and the node's own address in this subnet.
    */
   readonly bridge: { readonly subnet: string; readonly gateway: string }
-  /** Whether the node is in a swarm that has closed its ports (`engine/network/shield.ts`). */
-  readonly hasShield: boolean
   /** The network and IPAM plugins of this node that answer. */
   readonly plugins: readonly Plugin[]
   list(): readonly StandaloneContainer[]

@@ -63,10 +63,6 @@ export class NodeStandalone implements StandaloneContainers {
     return this.#options.runtime.standalone.plugins.available
   }
 
-  get hasShield(): boolean {
-    return this.#options.runtime.standalone.hasShield
-  }
-
   /**
    * Loads the containers from disk and asks the runtime which ones are running. Then applies their
    * restart policies, starting containers in the background.

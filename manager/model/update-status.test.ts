@@ -1,7 +1,9 @@
 /** Tests what each update state means. Starting a rollback is tested elsewhere. */
 import { expect, test } from 'vitest'
 import { emptyUpdateStatus } from '../../proto/gen/objects.ts'
-import { isPaused, isRollback, isUnderWay } from './update-status.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
+import { service, storeWith } from '../../test/build.ts'
+import { getUpdateConfig, isPaused, isRollback, isUnderWay } from './update-status.ts'
 
 test.each([
   ['updating', true, false, false],
@@ -26,4 +28,15 @@ test('a service without a status has no update at all', () => {
     false,
     false,
   ])
+})
+
+test.each([
+  ['stop-first', 'stop-first'],
+  ['unset', 'start-first'],
+] as const)('with the update order %s, a rollback that names none is %s', (order, wanted) => {
+  const web = service({ spec: { update: { ...DEFAULT_UPDATE, order } } })
+  const state = 'rollback-started'
+  const updateStatus = { ...emptyUpdateStatus, state, targetSpecVersion: web.specVersion } as const
+
+  expect(getUpdateConfig(storeWith({}).view(), { ...web, updateStatus }).order).toBe(wanted)
 })

@@ -69,10 +69,16 @@ export function findUpdateConfig(service: Service): UpdateConfig | undefined {
 
 /** Returns the settings that apply, with the default order if they name none. */
 export function getUpdateConfig(view: OrderView, service: Service): UpdateConfig {
-  const own = findUpdateConfig(service)
-  if (own !== undefined && own.order !== 'unset') return own
-  const order = getDefaultOrder(view, service.spec, service.stopsFirst)
-  return { ...(own ?? DEFAULT_UPDATE), order }
+  const named = findNamedOrder(service)
+  const order = named ?? getDefaultOrder(view, service.spec, service.stopsFirst)
+  return { ...(findUpdateConfig(service) ?? DEFAULT_UPDATE), order }
+}
+
+/** Returns the order that the user has named. What must not run twice in an update must not in a rollback. */
+export function findNamedOrder(service: Service): 'start-first' | 'stop-first' | undefined {
+  const order = findUpdateConfig(service)?.order ?? 'unset'
+  if (order !== 'unset') return order
+  return service.spec?.update?.order === 'stop-first' ? 'stop-first' : undefined
 }
 
 /**

@@ -27,8 +27,10 @@ const zoned = (zone: string): Part<Node> => ({
   spec: { annotations: { labels: new Map([['zone', zone]]) } },
 })
 
+/** The options keep the volume from a home, which the simple scheduler would ignore. */
 function volume(part: Partial<Mount>): Mount {
-  return { ...emptyMount, type: 'volume', source: 'data', target: '/data', ...part }
+  const volumeOptions = new Map([['type', 'nfs']])
+  return { ...emptyMount, type: 'volume', source: 'data', target: '/data', volumeOptions, ...part }
 }
 
 describe.each([

@@ -140,7 +140,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
     },
     findNetwork: (name) => withoutPull(() => getOrAwaitNetwork(api, networks, name)),
   })
-  const portWarnings = checkMirrorPorts(wanted, backend.standalone.hasShield)
+  const portWarnings = checkMirrorPorts(wanted, backend.local().state === 'active')
   const { id } = await backend.standalone.create(wanted)
   const warnings = [
     ...portWarnings,

@@ -121,20 +121,20 @@ describe('the secrets of backups', () => {
     await world.succeed(`POST ${PRODUCTION}`, body)
   })
 
-  test('stay guarded after the production settings, until an administrator removes them', async () => {
+  test('stay guarded and in use after the production settings, because the backups go on', async () => {
     await world.succeed(`DELETE ${PRODUCTION}`)
 
     expect(listSecrets()).toHaveLength(3)
     await expectGuarded(listSecrets())
     const password = listSecrets().find(({ SecretName }) => SecretName.includes('-volumes-'))
-    await world.succeed(`DELETE /secrets/${password?.SecretID}`)
+    expect((await world.admin(`DELETE /secrets/${password?.SecretID}`)).text).toContain('is in use')
   })
 
   test('stay guarded while a volume names them, after the swarm has got new ones', async () => {
     const view = world.backend.store.view()
     const { destination } = findNightlyBackup(getProduction(view), 'volumes') ?? {}
     const settings = { ...emptyVolumeSettings, backup: { ...emptyBackupSettings, destination } }
-    const object = { ...emptySwarmVolume, id: 'v', name: 'old', settings }
+    const object = { ...emptySwarmVolume, id: 'v', name: 'old', settings, stated: settings }
     world.backend.commit([{ kind: 'create', table: 'volumes', object }])
     for (const cluster of view.clusters.list()) {
       const production = { ...getProduction(view), id: 'other' }

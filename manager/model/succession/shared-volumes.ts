@@ -6,12 +6,12 @@
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { View } from '../../store/view.ts'
 import { getState } from '../task.ts'
-import { choosesOrder, findExclusiveUse, findUpdateConfig } from '../update-status.ts'
+import { choosesOrder, findExclusiveUse, findNamedOrder } from '../update-status.ts'
 import { listWritten } from '../volumes/writers.ts'
 
 /** Returns whether another replica on the task's node writes to all of the task's volumes. */
 export function mayShareVolumes(view: View, service: Service, before: Task): boolean {
-  if ((findUpdateConfig(service)?.order ?? 'unset') !== 'unset') return false
+  if (findNamedOrder(service) !== undefined) return false
   if (!choosesOrder(view, service) || findExclusiveUse(service.spec) !== undefined) return false
   const { env = [], hostname = '' } = before.spec?.container ?? {}
   // A program that knows its slot may keep files for that slot alone.
