@@ -13,6 +13,7 @@ import {
   type TaskSpec,
 } from '../../../proto/gen/specs.ts'
 import { labelOf } from '../workload/specs.ts'
+import { withInheritedReach } from './upgrade.ts'
 
 export class AskedChecker {
   /**
@@ -30,14 +31,16 @@ export class AskedChecker {
 
   /**
    * Compares the task that an agent is about to start with the spec that the client wrote. Returns
-   * a description of the difference, or undefined if there is none.
+   * a description of the difference, or undefined if there is none. Only the services of an
+   * upgraded swarm may have inherited a reach.
    */
-  findOther(nodeId: string, task: Task): string | undefined {
+  findOther(nodeId: string, task: Task, mayInherit = false): string | undefined {
     const label = labelOf({ spec: { annotations: task.serviceAnnotations } })
     const asked = this.#asked.get(label)
     if (asked === undefined) return undefined
     const given = withoutVersions(withoutLogin(task.spec))
-    if (isEqual(given, asked) || isEqual(given, withKeptFence(asked, given))) return undefined
+    const allowed = mayInherit ? [asked, withInheritedReach(asked)] : [asked]
+    if (allowed.some((each) => isEqual(given, withKeptFence(each, given)))) return undefined
     const fields = [...listOther(asked, given), ...listOther(asked.container, given.container)]
     return `G1: ${nodeId} starts task ${task.id} with another ${fields.join(', ')} than ${label} asks for`
   }

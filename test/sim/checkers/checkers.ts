@@ -39,6 +39,7 @@ import { findLabel } from '../workload/client.ts'
 import { labelOf } from '../workload/specs.ts'
 import type { World } from '../world.ts'
 import { AgentDiskChecker } from './agent-disk.ts'
+import { OLDEST_VERSION } from '../../../manager/model/cluster-version.ts'
 import { AskedChecker } from './asked.ts'
 import { findLacking } from './dependencies.ts'
 import { EventChecker } from './events.ts'
@@ -507,7 +508,8 @@ export class Checkers {
     if (kind === 'start') {
       for (const problem of findLacking(this.#reference.view(), node.id, task, contents))
         this.#violation(problem)
-      const other = this.#asked.findOther(node.id, task)
+      const isUpgraded = this.#world.origin.clusterVersion === OLDEST_VERSION
+      const other = this.#asked.findOther(node.id, task, isUpgraded)
       if (other !== undefined) this.#violation(other)
     }
     const { nowMs } = this.#world.schedule

@@ -44,6 +44,7 @@ export class Happenings implements StepChecker {
 
   #checkService({ before, after }: Step, id: string): void {
     const [was, is] = [before.services.get(id), after.services.get(id)]
+    if (is && describe(is) !== (was && describe(was))) this.#world.trace(describe(is))
     const isNew = was?.updateStatus?.state !== 'rollback-paused'
     if (isNew && is?.updateStatus?.state === 'rollback-paused')
       this.#world.reached('rollbacks paused')
@@ -58,7 +59,7 @@ export class Happenings implements StepChecker {
     } else if (was.specVersion !== is.specVersion) {
       if (is.updateStatus?.message.includes('rolled back due to') === true)
         this.#world.reached('updates rolled back')
-      if (is.updateStatus?.message.includes('rolled back because') === true) {
+      if (is.updateStatus?.message.includes('rolled back because') && !was.canary) {
         const { restored } = this.#world.history
         restored.set(labelOf(was), new Set(restored.get(labelOf(was))).add(labelOf(is)))
         this.#world.reached('verdicts rolled back')
@@ -119,6 +120,13 @@ export class Happenings implements StepChecker {
     const isLater = (node?.meta?.createdMs ?? 0) > (service?.meta?.createdMs ?? Infinity)
     if (isLater) this.#world.reached('global jobs on later nodes')
   }
+}
+
+function describe(service: Service): string {
+  const { id, specVersion, updateStatus, verification } = service
+  const { change, state, reason, obstacle } = verification ?? {}
+  const parts = [updateStatus?.message, change, state, reason, obstacle].filter(Boolean)
+  return `service ${nameOf(service)} ${id} ${labelOf(service)} has version ${specVersion}: ${parts.join(', ')}`
 }
 
 function isUpdating(service: Service | undefined): boolean {

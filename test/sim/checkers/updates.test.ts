@@ -6,6 +6,7 @@ import { describe, expect, test } from 'vitest'
 import { FOLLOW_LABEL } from '../../../lib/docker/follow-label.ts'
 import { emptyFollowing } from '../../../proto/gen/following.ts'
 import type { Node, Service, Task, UpdateStatus } from '../../../proto/gen/objects.ts'
+import { emptyVerification, type Verification } from '../../../proto/gen/verification.ts'
 import type { ServiceSpec, UpdateConfig } from '../../../proto/gen/specs.ts'
 import { node, type Part, service, task } from '../../build.ts'
 import { type Entry, play } from './play.ts'
@@ -267,23 +268,31 @@ describe('the checker of updates', () => {
     expect(play(new UpdateChecker(), entries).join('\n')).toContain(says)
   })
 
-  test.each<[string | undefined, UpdateConfig['failureAction'], string, boolean]>([
-    ['tag', 'pause', 'v1', true],
-    ['tag,rollback=false', 'pause', 'v1', false],
-    ['tag', 'continue', 'v1', false],
-    ['tag', 'pause', 'v2', false],
-    [undefined, 'pause', 'v1', false],
-  ])('a following of %s with %s may go from v2 to %s: %s', (label, failureAction, old, may) => {
-    const labels = new Map(label === undefined ? [] : [[FOLLOW_LABEL, label]])
-    const previousSpec = spec(image(old))
-    const part = { previousSpec, spec: { annotations: { labels } } }
+  const omitted = { omitsAction: true }
+  test.each<[string, Part<UpdateConfig>, Partial<Verification>, string, string]>([
+    ['tag', omitted, {}, 'v1', ''],
+    ['tag,rollback=false', rollsBack, {}, 'v1', ''],
+    ['tag,rollback=false', omitted, {}, 'v1', 'asks to keep'],
+    ['tag', { failureAction: 'pause' }, {}, 'v1', 'asks to keep'],
+    ['tag', { failureAction: 'continue' }, {}, 'v1', 'asks to keep'],
+    ['tag', omitted, { state: 'passed' }, 'v1', 'no change of it has failed'],
+    ['tag', omitted, { change: 'rollback' }, 'v1', 'no change of it has failed'],
+    ['tag', omitted, {}, 'v0', 'not to an earlier spec'],
+  ])('judges the rollback of %s with %o after %o to %s', (label, update, verdict, old, says) => {
+    const part = { spec: { annotations: { labels: new Map([[FOLLOW_LABEL, label]]) } } }
     const following = { ...emptyFollowing, deployed: 'v2' }
+    const verification: Verification = { ...emptyVerification, state: 'failed', ...verdict }
+    const updateStatus = {
+      state: 'rollback-started',
+      targetSpecVersion: 3,
+      message: 'update rolled back because service web has crashed',
+    } as const
     const found = play(new UpdateChecker(), [
-      { services: [{ ...web('updating', { failureAction }, part), following }] },
-      { services: [back({ spec: previousSpec })] },
+      { services: [{ ...web('paused', update, part), following, verification }] },
+      { services: [back({ spec: spec(image(old)), updateStatus })] },
     ])
 
-    expect(found.join().includes('rolled back without a request')).toBe(!may)
+    expect(found).toEqual(says === '' ? [] : [expect.stringContaining(says)])
   })
 
   test.each<[string, Part<Node>, Part<ServiceSpec>]>([

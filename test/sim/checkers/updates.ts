@@ -92,7 +92,9 @@ function* checkStatus(view: View, before: Service, after: Service): Iterable<str
   if (was.startsWith('rollback') && was !== 'rollback-completed')
     yield `U4: a rollback of service ${id} was rolled back`
   if (message.startsWith('update rolled back because')) {
-    yield* checkVerdict(view, before, after)
+    // A canary that fails is rolled back whatever the failure action says.
+    if (before.canary === undefined) yield* checkVerdict(before)
+    yield* checkRestored(view, before, after)
     return
   }
   if (before.spec?.update?.failureAction !== 'rollback')
@@ -101,15 +103,20 @@ function* checkStatus(view: View, before: Service, after: Service): Iterable<str
     yield `U4: service ${id} was rolled back, but not to the previous spec`
 }
 
-/** Checks a rollback after a verdict. It may undo several unproven changes, but no scaling since. */
-function* checkVerdict(view: View, before: Service, after: Service): Iterable<string> {
-  const { id, spec, previousSpec, history, verification } = before
+/** Checks that a verdict may roll the service back (rule U4). */
+function* checkVerdict(before: Service): Iterable<string> {
+  const { id, spec, verification } = before
   if (verification?.change !== 'deployment' || !['open', 'failed'].includes(verification.state))
     yield `U4: service ${id} was rolled back, but no change of it has failed`
   const label = spec?.annotations?.labels.get(FOLLOW_LABEL) ?? ''
   const isAsked = spec?.update?.failureAction === 'rollback'
   if (!mayRollBack(spec) || (label.includes('rollback=false') && !isAsked && isFollowed(before)))
     yield `U4: service ${id} was rolled back, although it asks to keep a failed change`
+}
+
+/** A verdict may undo several unproven changes, but it keeps a scaling that came after them. */
+function* checkRestored(view: View, before: Service, after: Service): Iterable<string> {
+  const { id, spec, previousSpec, history } = before
   const isRestored = (former: ServiceSpec | undefined): boolean =>
     [former?.mode, spec?.mode].some((mode) =>
       isSpecKept(view, former && { ...former, mode }, after.spec),

@@ -15,12 +15,12 @@ export function isTaskKept(
   after: TaskSpec | undefined,
 ): boolean {
   if (isEqual(before, after)) return true
-  if (!awaitsUpgrade(view) || before?.container === undefined) return false
+  return awaitsUpgrade(view) && before !== undefined && isEqual(withInheritedReach(before), after)
+}
+
+export function withInheritedReach(spec: TaskSpec): TaskSpec {
   const reach = ['swarm-ports', 'cloud-metadata']
-  return isEqual(
-    { ...before, container: { ...before.container, reach, inheritsReach: true } },
-    after,
-  )
+  return { ...spec, container: spec.container && { ...spec.container, reach, inheritsReach: true } }
 }
 
 export function isSpecKept(

@@ -9,7 +9,7 @@ import {
   emptyBackupRunResult,
   emptyBackupSchedule,
 } from '../../../proto/gen/backup-schedule.ts'
-import { emptyServiceUpdate, emptyStackRollback } from '../../../proto/gen/control.ts'
+import { emptyServiceUpdate, emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyJobSchedule } from '../../../proto/gen/schedules.ts'
 import {
@@ -97,31 +97,32 @@ describe('deployments', () => {
       world.run(MINUTE_MS)
     }
     expect(world.read()).toEqual([UNDONE, UNDONE, DEPLOYED])
-    expect(world.arrivals[0]?.text).toMatch(/^shop_web: .*non-zero exit \(3\)/)
+    expect(world.arrivals[0]?.text).toMatch(/^Cause: service shop_web .*non-zero exit \(3\)/)
     expect(world.arrivals[0]?.text).toContain('image web:1 -> broken:1')
   })
 
   test.each([
-    ['at once', 0, UNDONE],
-    ['later', 5 * MINUTE_MS, FAILED],
-  ])('a failed stack that a client rolls back %s gives one message', (_, ms, message) => {
-    deploy(world, specOf('shop_web', 'broken', { update: DEFAULT_UPDATE }), specOf('shop_db', 'b'))
+    ['at once', 0],
+    ['later', 5 * MINUTE_MS],
+  ])('a failed stack that a client rolls back %s gives one message', (_, ms) => {
+    const services = [specOf('shop_web', 'broken', { update: DEFAULT_UPDATE }), specOf('shop_db', 'b')]
+    const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, keepsFailed: ['shop_web'] }
+    world.write({ kind: 'stackDeploy', stackDeploy })
     const task = world.swarm.wantedOf(get('shop_web').id).find(({ specVersion }) => specVersion > 1)
     world.swarm.report(task?.id ?? '', 'rejected', { error: 'no such image' })
     world.run(ms)
     world.write({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop' } })
     world.run(MINUTE_MS)
-    expect(world.read()).toEqual([message])
+    expect(world.read()).toEqual([FAILED])
     expect(get('shop_web').spec?.task?.container?.image).toBe('web:1')
   })
 
-  test('a deployment that hangs and is rolled back has failed', () => {
+  test('a deployment that is rolled back before its verdict gives only the message of the rollback', () => {
     deploy(world, specOf('shop_web', 'slow'), specOf('shop_db', 'db:2'))
     world.run(30_000)
     world.write({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop' } })
     world.run(MINUTE_MS)
-    expect(world.read()).toEqual([UNDONE])
-    expect(world.arrivals[0]?.text).toMatch(/^shop_web: it had not finished\nChange/)
+    expect(world.read()).toEqual(['succeeded: stack shop was rolled back'])
   })
 
   test('the rollback of a version that worked is reported', () => {
