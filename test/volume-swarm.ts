@@ -1,7 +1,7 @@
 /**
  * A swarm for tests of volumes that have a home. It runs the real handlers and control loops, and a
  * fake of the nodes that obeys its tasks and orders at once. The fake holds no data, but checks that
- * no task starts on a volume that is closed, or in a waiting swarm on one that lives elsewhere.
+ * no task starts on a volume that is closed, or on one that lives elsewhere.
  */
 import { assert, defined } from '../lib/assert.ts'
 import { handleWrite, newLoops } from '../manager/handlers.ts'
@@ -63,7 +63,7 @@ export type Wanted = {
 /** The time that each answer of a node takes. */
 const ANSWER_MS = 10
 
-/** Returns a node that has all programs. `support` is undefined for a node of an older version. */
+/** Returns a node that has all programs. With `none`, it cannot manage volumes. */
 export function volumeNode(id: string, support: Partial<VolumeSupport> | 'none' = {}): Node {
   const all = {
     ...emptyVolumeSupport,

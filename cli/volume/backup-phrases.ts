@@ -12,7 +12,7 @@ const ORIGINS: Readonly<Record<string, string>> = {
   'other-swarm': 'by another swarm',
 }
 
-/** Returns the words that follow the id of a restored backup. An older node reports no facts. */
+/** Returns the words that follow the id of a restored backup. */
 export function describeRestored(facts: BackupFactsJson | undefined, time: string): string {
   if (facts === undefined) return ''
   const parts = [`made ${time}`, METHODS[facts.Method], ORIGINS[facts.Origin]]

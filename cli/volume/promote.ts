@@ -84,7 +84,6 @@ function describeLoss(volume: VolumeStatus, copy: StandbyJson | undefined): stri
   const age = formatSpan(copy?.Age ?? 0)
   const home = volume.Home?.Node ?? ''
   const more = copy?.IsFinal ? '' : `, and all that ${home} may write from now on`
-  // An older manager understates the loss.
   const lost = copy?.IsBound
     ? `It lacks at most ${formatBound(copy)} of writes${more}.`
     : `It lacks all that ${home} has written since then.`

@@ -38,12 +38,12 @@ test.each(Object.entries(DEEDS))('one backup follows %s, and displaces none', (_
   expect(listBackups(swarm, 20 * MINUTE_MS)).toHaveLength(1)
 })
 
-test.each(Object.entries(DEEDS))('without safeguards, no backup follows %s', (_deed, act) => {
+test.each(Object.entries(DEEDS))('without production settings, a backup follows %s too', (_deed, act) => {
   const swarm = newSwarm(false)
 
   act(swarm)
 
-  expect(listBackups(swarm, MINUTE_MS)).toEqual([])
+  expect(listBackups(swarm, MINUTE_MS)).toHaveLength(1)
 })
 
 test('the last backup waits until the tasks have ended, and is repeated if it fails', () => {

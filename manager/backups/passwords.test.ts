@@ -48,14 +48,14 @@ test('the former keys of a destination are not kept', () => {
   expect(listVersions(swarm.view, 'secret', name)).toHaveLength(1)
 })
 
-test('with safeguards, the password in the recovery file cannot be replaced', () => {
+test('the password in the recovery file cannot be replaced', () => {
   const swarm = new VolumeSwarm().protect()
   const name = `tsswarm-${getProduction(swarm.view).id}-swarm-password`
 
   expect(() => update(swarm, name, 2)).toThrow('the recovery file holds')
 })
 
-test('with safeguards, the password of a volume that no service mounts cannot be removed', () => {
+test('the password of a volume that no service mounts cannot be removed', () => {
   const swarm = new VolumeSwarm().protect()
   const remove = (): unknown => swarm.send({ kind: 'secretRemove', secretRemove: { id: 'pw' } })
   swarm.create('db', { settings: { snapshots: true, backup: backupTo() } })

@@ -68,7 +68,7 @@ test('each destination gets a backup at once, and a check then and each week', (
   expect(swarm.backUpIfDue()).toBe('/other checked')
 })
 
-test('with production settings, a backup follows each change once the swarm is quiet', () => {
+test('with an address, a backup follows each change once the swarm is quiet, also without production settings', () => {
   const swarm = new Swarm()
   const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/b' }
   const countIn = (seconds: number): number =>
@@ -89,7 +89,7 @@ test('with production settings, a backup follows each change once the swarm is q
   swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
   swarm.create('web', { mounts: [] })
 
-  expect([...made, countIn(120)]).toEqual([1, 0, 1, 0, 0])
+  expect([...made, countIn(120)]).toEqual([1, 0, 1, 0, 1])
 })
 
 test("one backup follows a volume's first data, if the volume was empty at its first backup", () => {
@@ -110,7 +110,7 @@ test("one backup follows a volume's first data, if the volume was empty at its f
 
   const sight = { wallMs: swarm.wallMs, isScoped: false, seesSwarmBackups: true }
   const { Services } = judgeServices(swarm.view, [swarm.service('db')], sight)
-  expect([made, Services[0]?.Backups]).toEqual([1, expect.stringMatching(/ back, daily$/)])
+  expect([made, Services[0]?.Backups]).toEqual([1, expect.stringMatching(/ back, hourly$/)])
 })
 
 test.each<[string, (swarm: Swarm) => unknown]>([

@@ -230,7 +230,7 @@ describe('a check', () => {
 
     swarm.failing.clear()
     swarm.pass(HOUR_MS)
-    expect([swarm.problems(), swarm.readTable()]).toEqual(['', [expect.stringMatching(/ back$/)]])
+    expect([swarm.problems(), swarm.readTable()]).toEqual(['', [expect.stringMatching(/ back, daily$/)]])
   })
 
   test('that gets no answer does not hide the damage that an earlier one has found', () => {
@@ -348,14 +348,9 @@ describe('a restore', () => {
     expect(swarm.volume().outcomes.at(-1)?.facts).toMatchObject(swarm.facts)
   })
 
-  test('up to a time needs an upgraded node, and excludes an id', () => {
+  test('up to a time excludes an id', () => {
     const swarm = new Swarm()
-    const upgrade = (version: number): void =>
-      swarm.describe('n1', { ...swarm.view.nodes.get('n1')?.description, version })
 
-    upgrade(5)
-    expect(() => restore(swarm, { untilWallMs: 7 })).toThrow('upgrade them')
-    upgrade(6)
     expect(() => restore(swarm, { untilWallMs: 7, snapshot: 'abcd' })).toThrow('not both')
     restore(swarm, { untilWallMs: 7 })
 
@@ -380,23 +375,3 @@ describe('a restore', () => {
   })
 })
 
-test('an older node gets no new kind of job, and the managers ask for consent in its place', () => {
-  const swarm = new VolumeSwarm()
-  swarm.create('db', { settings: { backup: backupTo({ command: ['dump'], keep: KEEP }) } })
-  const backUp = (part: Partial<BackupSettings>): unknown =>
-    swarm.ask({
-      kind: 'backup',
-      backup: { settings: backupTo({ stop: true, ...part }), startAgain: false },
-    })
-
-  expect(() => backUp({ exclude: ['tmp'] })).toThrow('n1 cannot leave files out')
-  expect(() => restore(swarm)).toThrow('--allow-inconsistent')
-  restore(swarm, { allowInconsistent: true })
-  backUp({ keep: KEEP })
-  swarm.pass(HOUR_MS)
-
-  expect(swarm.answered.filter(({ access }) => access)).toMatchObject([
-    { kind: 'restore' },
-    { kind: 'backup', keep: undefined },
-  ])
-})

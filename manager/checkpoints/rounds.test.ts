@@ -1,5 +1,7 @@
 /** Tests when checkpoints are made, which tasks wait for them, and which nodes keep them. */
 import { describe, expect, test } from 'vitest'
+import { getDeployedWallMs } from '../model/checkpoints/revisions.ts'
+import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
@@ -108,7 +110,7 @@ describe('regular checkpoints', () => {
     expect(listProblems()).toEqual([])
   })
 
-  test('need the safeguards', () => {
+  test('need the production settings', () => {
     const services = { db: { settings: { mirrors: 1 } } }
     const swarm = new CheckpointSwarm().open(services)
 
@@ -118,6 +120,28 @@ describe('regular checkpoints', () => {
     expect([swarm.volume().hasBlockFile, swarm.starts]).toEqual([true, ['db v2 on v1']])
     expect(swarm.answered.filter(({ kind }) => kind === 'checkpoint')).toEqual([])
     expect(() => swarm.take()).toThrow('checkpoints need the production settings')
+  })
+
+  test('end with the production settings, and those that exist can be used until they expire', () => {
+    const swarm = new CheckpointSwarm().protect('').open()
+    swarm.deploy('v2')
+    swarm.pass(MINUTE_MS)
+    const atWallMs = getDeployedWallMs(swarm.view, 'shop')
+    swarm.slow.add('save')
+    swarm.take()
+
+    swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
+    swarm.mend(MINUTE_MS)
+    const { points } = swarm.state()
+    swarm.pass(10 * MINUTE_MS)
+    expect([swarm.state().round, swarm.state().points.at(-1)]).toEqual([undefined, points.at(-1)])
+    swarm.rewind(atWallMs, 'data')
+    swarm.pass(MINUTE_MS)
+    expect(swarm.state().outcomes).toMatchObject([{ error: '' }])
+    swarm.pass(10 * DAY_MS)
+
+    expect([swarm.state().points, swarm.kept('n1').size, swarm.kept('n2').size]).toEqual([[], 0, 0])
+    expect([swarm.volume().settings?.mirrors, swarm.running('shop_db').length]).toEqual([1, 1])
   })
 })
 

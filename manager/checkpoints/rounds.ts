@@ -196,7 +196,6 @@ function followBackup(
         ? volume
         : end(abandonOperation(moment, volume), hindrance || 'its backup was too slow')
     }
-    // An older node says nothing until it reads files.
     const isTaken = jobs.some(
       ({ kind, report }) => kind === 'backup' && (report?.hasInstant || report?.bytes),
     )

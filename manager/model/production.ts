@@ -25,14 +25,6 @@ export function isProduction(view: Pick<View, 'clusters'>): boolean {
   return getProduction(view).isOn
 }
 
-/**
- * Returns whether the defaults apply that refuse or undo what earlier releases accepted. An upgrade
- * alone does not turn them on: the production settings must be stated again.
- */
-export function hasSafeguards(_view: Pick<View, 'clusters'>): boolean {
-  return true
-}
-
 /** Returns whether the swarm has an address for backups. */
 export function hasBackupAddress(view: Pick<View, 'clusters'>): boolean {
   return getProduction(view).backupTo !== ''

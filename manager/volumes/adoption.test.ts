@@ -1,4 +1,4 @@
-/** Tests swarms that were upgraded from a version without homes. */
+/** Tests how a volume whose data exists already gets its home. */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
@@ -8,46 +8,34 @@ import { cluster, service, storeWith, task } from '../../test/build.ts'
 import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
 import { findVolumeRule } from '../model/volumes/placement.ts'
 
-/** Returns a swarm of cluster version 3. `db` runs on n2, and has left a copy on n1. */
-function beforeUpgrade(
+/** Returns a swarm in which each node has a copy of its own. `db` runs on n2, and has left one on n1. */
+function withoutHome(
   nodeOf: (id: string) => Node = (id) => volumeNode(id, holding('data')),
 ): VolumeSwarm {
-  const swarm = new VolumeSwarm({
-    clusters: [cluster({ clusterVersion: 3, rootCa: {} })],
-    nodes: ['n1', 'n2', 'n3'].map(nodeOf),
-  })
+  const swarm = new VolumeSwarm({ nodes: ['n1', 'n2', 'n3'].map(nodeOf) })
+  swarm.set({ perNode: true })
   swarm.create('db')
   swarm.setAvailability('n1', 'drain')
   swarm.setAvailability('n1', 'active')
-  expect([swarm.where('db'), [...swarm.view.volumes.list()]]).toEqual([['n2'], []])
+  expect([swarm.where('db'), swarm.volume().nodeId]).toEqual([['n2'], ''])
   return swarm
 }
 
-function changeCluster(swarm: VolumeSwarm, change: (before: Cluster) => Cluster): void {
-  const object = change(defined([...swarm.view.clusters.list()][0], 'there is a cluster'))
-  swarm.write([{ kind: 'update', table: 'clusters', object }])
-  swarm.pass(0)
-}
-
-function upgrade(swarm = beforeUpgrade()): VolumeSwarm {
-  changeCluster(swarm, (before) => ({ ...before, clusterVersion: 4 }))
+function giveHome(swarm = withoutHome()): VolumeSwarm {
+  swarm.set({})
   return swarm
 }
 
-function turnWaitingOn(swarm: VolumeSwarm): void {
-  changeCluster(swarm, (before) => cluster({ ...before, spec: { waitsForVolumes: true } }))
-}
-
-test("an upgrade adopts the running task's copy without a restart, and updates stay there", () => {
-  const swarm = beforeUpgrade()
+test("the running task's copy is adopted without a restart, and updates stay there", () => {
+  const swarm = withoutHome()
   const tasks = swarm.running('db')
-  upgrade(swarm).pass(HOUR_MS)
-  const upgraded = swarm.running('db')
+  giveHome(swarm).pass(HOUR_MS)
+  const adopted = swarm.running('db')
 
   swarm.create('load', { mounts: [], on: 'n2', replicas: 3 })
   swarm.update('db', { image: 'db:2' })
 
-  expect(upgraded).toEqual(tasks)
+  expect(adopted).toEqual(tasks)
   expect(swarm.answered[0]).toMatchObject({
     nodeId: 'n2',
     kind: 'claim',
@@ -57,21 +45,21 @@ test("an upgrade adopts the running task's copy without a restart, and updates s
 })
 
 test('a failing claim does not stop the running task', () => {
-  const swarm = beforeUpgrade()
+  const swarm = withoutHome()
   const tasks = swarm.running('db')
   swarm.failing.set('claim', 'read-only file system')
 
-  upgrade(swarm).pass(10 * MINUTE_MS)
+  giveHome(swarm).pass(10 * MINUTE_MS)
 
   expect(swarm.running('db')).toEqual(tasks)
 })
 
 test('the copy of the last task is adopted if none runs, even if a helper runs elsewhere', () => {
-  const swarm = beforeUpgrade()
+  const swarm = withoutHome()
   swarm.create('helper', { on: 'n3', mode: 'job' })
   swarm.exit('db')
 
-  upgrade(swarm)
+  giveHome(swarm)
 
   expect(swarm.volume().nodeId).toBe('n2')
 })
@@ -99,37 +87,8 @@ test('the scheduler gives no home to a volume whose copy is not adopted yet', ()
   expect(rule).toEqual({ kind: 'wait', reason: 'volume data is being set up', isAtWork: true })
 })
 
-test('a reader on another node keeps running, and does not take the home when the database goes', () => {
-  const swarm = beforeUpgrade()
-  swarm.create('reader', { mounts: [volumeMount('data', { readOnly: true })] })
-  upgrade(swarm).pass(MINUTE_MS)
-  const upgraded = [swarm.where('db'), swarm.where('reader')]
-
-  swarm.remove('db')
-
-  expect(upgraded).toEqual([['n2'], ['n1']])
-  expect(swarm.volume()).toMatchObject({ nodeId: 'n2', epoch: 1 })
-})
-
-test('the task of a lost node is replaced, and its copy is kept as diverged', () => {
-  const swarm = upgrade()
-  swarm.turn('n2', 'down')
-  const replaced = swarm.where('db')
-  swarm.pass(MINUTE_MS)
-
-  swarm.turn('n2', 'ready')
-  swarm.update('db', { image: 'db:2' })
-
-  expect([replaced, swarm.where('db')]).toEqual([['n1'], ['n1']])
-  expect(swarm.volume()).toMatchObject({
-    nodeId: 'n1',
-    copies: [{ nodeId: 'n2', epoch: 1, reason: 'diverged', untilMs: undefined }],
-    outcomes: [{ kind: 'adopt', cause: 'lost-home' }],
-  })
-})
-
 test('a home that returns soon keeps its task and its volume', () => {
-  const swarm = upgrade()
+  const swarm = giveHome()
   swarm.turn('n2', 'down')
   swarm.pass(20_000)
 
@@ -139,36 +98,22 @@ test('a home that returns soon keeps its task and its volume', () => {
   expect([swarm.where('db'), swarm.volume().epoch]).toEqual([['n2'], 1])
 })
 
-test('turning waiting on restarts nothing, and makes the task wait for its home', () => {
-  const swarm = upgrade()
-  const tasks = swarm.running('db')
-  turnWaitingOn(swarm)
-  const kept = swarm.running('db')
-
-  swarm.turn('n2', 'down')
-  swarm.pass(HOUR_MS)
-
-  expect([kept, swarm.where('db')]).toEqual([tasks, []])
-})
-
-test('turning waiting on brings other users to the home', () => {
-  const swarm = beforeUpgrade()
+test('the other users come to the home', () => {
+  const swarm = withoutHome()
   swarm.create('helper')
-  upgrade(swarm)
   const apart = new Set([...swarm.where('db'), ...swarm.where('helper')])
 
-  turnWaitingOn(swarm)
+  const { nodeId } = giveHome(swarm).volume()
 
-  const { nodeId } = swarm.volume()
   expect([apart.size, swarm.where('db'), swarm.where('helper')]).toEqual([2, [nodeId], [nodeId]])
 })
 
-test('a node of an older version keeps its tasks, and claims the volume after its own upgrade', () => {
-  const swarm = upgrade(beforeUpgrade((id) => volumeNode(id, 'none')))
+test('a node that cannot manage volumes keeps its tasks, and claims the volume once it can', () => {
+  const swarm = giveHome(withoutHome((id) => volumeNode(id, 'none')))
   swarm.update('db', { image: 'db:2' })
   const before = [swarm.where('db'), swarm.orders('n2')]
   const tasks = swarm.running('db')
-  expect(() => swarm.move('n3')).toThrow('n2 cannot manage volumes: upgrade it')
+  expect(() => swarm.move('n3')).toThrow('n2 cannot manage volumes')
 
   swarm.put(volumeNode('n2', holding('data')))
 
@@ -177,8 +122,7 @@ test('a node of an older version keeps its tasks, and claims the volume after it
 })
 
 test('a volume loses its home when the node says that it has driver options', () => {
-  const swarm = upgrade(beforeUpgrade((id) => volumeNode(id, 'none')))
-  turnWaitingOn(swarm)
+  const swarm = giveHome(withoutHome((id) => volumeNode(id, 'none')))
 
   swarm.put(
     volumeNode('n2', {

@@ -18,8 +18,8 @@ function adoptFirst(view: View, volume: SwarmVolume): SwarmVolume | undefined {
 }
 
 /**
- * No task starts before the first claim succeeds, so such a home has no data to wait for. After an
- * upgrade, a node may say only now that its volume has driver options.
+ * No task starts before the first claim succeeds, so such a home has no data to wait for. A node
+ * may also say only now that its volume has driver options.
  */
 function giveUpUnused(view: View, volume: SwarmVolume): SwarmVolume | undefined {
   const { claim, name, nodeId } = volume

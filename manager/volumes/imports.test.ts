@@ -19,21 +19,13 @@ import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 const GIB = 1_024 * MIB
 const FOLDER = { volumeLabels: new Map([[FOLDER_LABEL, './data']]) }
 
-function newNode(
-  id: string,
-  support: Partial<VolumeSupport> = {},
-  version = CLUSTER_VERSION,
-): Node {
-  const { description } = volumeNode(id, { mirrors: true, ...support })
-  return node({ id, description: { ...description, version } })
+function newNode(id: string, support: Partial<VolumeSupport> = {}): Node {
+  return volumeNode(id, { mirrors: true, ...support })
 }
 
 class Swarm extends VolumeSwarm {
-  constructor(
-    nodes = ['n1', 'n2', 'n3'].map((id) => newNode(id)),
-    clusterVersion = CLUSTER_VERSION,
-  ) {
-    super({ nodes, clusters: [cluster({ clusterVersion, spec: { waitsForVolumes: true } })] })
+  constructor(nodes = ['n1', 'n2', 'n3'].map((id) => newNode(id))) {
+    super({ nodes })
   }
 
   fill(part: Partial<VolumeImport> = {}, name = 'data'): void {
@@ -107,8 +99,6 @@ test('the home suits the services that are to come', () => {
 })
 
 test.each<[string, () => Swarm, Partial<VolumeImport>]>([
-  ['needs cluster version 6', () => new Swarm(undefined, 5), {}],
-  ['too old for imports', () => new Swarm([newNode('n1', {}, 5)]), {}],
   [
     'a volume data without a home',
     () => new Swarm([newNode('n1', holding('data'))]),

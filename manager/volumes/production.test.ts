@@ -145,7 +145,7 @@ test('existing volumes are protected, follow the destination, and stay so when p
   expect(['data', 'own', 'late'].map((name) => swarm.protection(name))).toEqual([
     'mirror, backup to c',
     'mirror, backup to backups',
-    'plain',
+    'plain, backup to c with a stop',
   ])
   expect(getAskedBytes(swarm.volume())).toBe(15 * GIB)
 })
@@ -193,6 +193,76 @@ test('protection that a user ends does not come back', () => {
   swarm.set({})
 
   expect(swarm.turnOn('/c').protection()).not.toMatch(/mirror|backup/)
+})
+
+test.each(['mirrors', 'backup'])('a user can end %s that a volume does not have yet', (key) => {
+  const swarm = new Swarm(FIT).turnOn('')
+  swarm.create('db')
+
+  swarm.set({ off: [key] })
+  swarm.write([{ kind: 'create', table: 'nodes', object: volumeNode('n2', FIT) }])
+
+  expect(swarm.turnOn().protection()).toBe(key === 'backup' ? 'mirror' : 'snapshots, backup to b')
+})
+
+test('a volume stores only what users have said, and the rest follows the swarm', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db', { settings: { sizeBytes: 2 * GIB } })
+  const { settings } = swarm.volume()
+  const everyMs = 6 * HOUR_MS
+
+  swarm.set({ ...settings, backup: { ...emptyBackupSettings, ...settings?.backup, everyMs } })
+
+  expect(swarm.turnOn('/c').protection()).toBe('mirror, backup to c')
+  expect(swarm.volume().settings?.backup?.everyMs).toBe(everyMs)
+  expect(swarm.volume().stated).toEqual({
+    ...emptyVolumeSettings,
+    sizeBytes: 2 * GIB,
+    backup: { ...emptyBackupSettings, everyMs },
+  })
+})
+
+test('standbys that a user ends do not become a mirror', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn('')
+  swarm.create('db', { settings: { standbys: 1 } })
+
+  swarm.update('db', { settings: { off: ['standbys'] } })
+
+  expect(swarm.protection()).toBe('snapshots')
+})
+
+test('backups need only an address, which a declaration may rely on', () => {
+  const swarm = new Swarm(FIT, FIT)
+  swarm.create('db')
+  const productionUpdate = { ...emptyProductionUpdate, onlyBackups: true, backupTo: '/b' }
+
+  swarm.send({ kind: 'productionUpdate', productionUpdate })
+  const backup = { ...emptyBackupSettings, everyMs: 6 * HOUR_MS }
+  swarm.create('own', { mounts: ['own'], settings: { snapshots: true, backup } })
+
+  expect([swarm.protection(), swarm.protection('own')]).toEqual([
+    'plain, backup to b with a stop',
+    'snapshots, backup to b',
+  ])
+  expect(getBackupSchedule(swarm.view).settings).toBeDefined()
+})
+
+test.each<[string, string, readonly Partial<VolumeSupport>[]]>([
+  ['one host', 'plain', [FIT]],
+  ['hosts without QEMU', 'standby', [{}, {}]],
+  ['hosts without QEMU and btrfs', 'plain', [{ btrfs: false }, { btrfs: false }]],
+  ['hosts without rsync', 'plain', [0, 0].map(() => ({ ...FIT, rsync: false }))],
+  ['hosts without restic', 'mirror', [0, 0].map(() => ({ ...FIT, restic: false }))],
+])('a new swarm with %s starts a task at once, and raises no alarm', (_hosts, is, supports) => {
+  const swarm = new Swarm(...supports).turnOn('')
+
+  swarm.create('db')
+  const tasks = swarm.running('db')
+
+  expect([tasks.length, swarm.protection()]).toEqual([1, is])
+  swarm.pass(HOUR_MS)
+  expect(swarm.running('db').map(({ id }) => id)).toEqual(tasks.map(({ id }) => id))
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toEqual([])
 })
 
 test('replicas share one protected volume, unless it is a cache', () => {
@@ -302,18 +372,6 @@ test.each<[string, (swarm: Swarm, mirrorId: string) => void]>([
 
   expect(reasons).toEqual(['volume data has grown, and its mirror catches up'])
   expect([swarm.running('db').length, swarm.volume().usage?.capacityBytes]).toEqual([1, 2 * GIB])
-})
-
-test('managers of an older version hear nothing of inodes', () => {
-  const swarm = new Swarm(FIT, FIT).turnOn()
-  swarm.create('db')
-  const object = { ...getCluster(swarm.view), clusterVersion: 5 }
-  swarm.write([{ kind: 'update', table: 'clusters', object }])
-
-  swarm.pass(10 * MINUTE_MS)
-
-  const { nodeId, usage } = swarm.volume()
-  expect([usage?.capacityInodes, swarm.orders(nodeId).homes[0]?.watchesInodes]).toEqual([0, false])
 })
 
 test('the secrets of the backups cannot be removed, and a wrong destination changes nothing', () => {

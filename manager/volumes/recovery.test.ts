@@ -61,19 +61,6 @@ test('files whose claim was overtaken stay listed, under both epochs that they m
   ])
 })
 
-test('a standby that is left over deletes its snapshots when the volume follows its task', () => {
-  const swarm = new VolumeSwarm({ clusters: [cluster({ rootCa: {} })] })
-  swarm.create('db', { settings: { standbys: 1 } })
-  const [{ nodeId = '' } = {}] = swarm.volume().standbys
-  swarm.setAvailability(nodeId, 'pause')
-  swarm.turn('n1', 'down')
-
-  swarm.set({})
-  swarm.pass(60_000)
-
-  expect(swarm.volume()).toMatchObject({ epoch: 3, standbys: [] })
-  expect(swarm.answered).toContainEqual(expect.objectContaining({ nodeId, kind: 'tidy' }))
-})
 
 test('a job that may not restart does not run again after a switch has stopped it', () => {
   const swarm = new VolumeSwarm()

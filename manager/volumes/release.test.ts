@@ -3,10 +3,12 @@ import { expect, test } from 'vitest'
 import { VolumeSwarm } from '../../test/volume-swarm.ts'
 import { planRelease } from './release.ts'
 
-test('only the home has the managers forget a volume, and never by force', () => {
+test('only the home has the managers remove a volume, or forget a cache, and never by force', () => {
   const swarm = new VolumeSwarm()
   swarm.create('db')
 
+  expect(planRelease(swarm.view, 'n1', 'data')?.action?.kind).toBe('remove')
+  swarm.set({ perNode: true })
   expect(planRelease(swarm.view, 'n1', 'data')?.action).toEqual({
     kind: 'forget',
     forget: { force: false },

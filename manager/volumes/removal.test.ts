@@ -1,4 +1,4 @@
-/** Tests that the safeguards keep the files of a removed volume for seven days. */
+/** Tests that the managers keep the files of a removed volume for seven days. */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
@@ -35,7 +35,7 @@ class Swarm extends ListingSwarm {
   }
 
   removeVolume(): this {
-    this.ask(defined(planRelease(this.view, this.volume().nodeId, 'data', true), 'it asks').action)
+    this.ask(defined(planRelease(this.view, this.volume().nodeId, 'data'), 'it asks').action)
     return this
   }
 
@@ -95,23 +95,12 @@ test('a removal that is repeated changes nothing, and one of a mounted volume is
   swarm.held.add('tidy')
   const before = swarm.removeVolume().volume()
 
-  swarm.ask(planRelease(swarm.view, 'n1', 'data', true)?.action)
+  swarm.ask(planRelease(swarm.view, 'n1', 'data')?.action)
   expect(swarm.volume()).toEqual(before)
 
   swarm.release()
   swarm.create('db')
   expect(() => swarm.removeVolume()).toThrow('a service mounts')
-})
-
-test('nothing is kept without safeguards, for a cache, or by an older node', () => {
-  const plan = (swarm: ListingSwarm, canKeep = true): string | undefined =>
-    planRelease(swarm.view, 'n1', 'data', canKeep)?.action?.kind
-  const [plain, swarm] = [new ListingSwarm(), new Swarm()]
-  plain.create('db')
-
-  expect([plan(plain), plan(swarm, false)]).toEqual(['forget', 'forget'])
-  swarm.set({ perNode: true })
-  expect(plan(swarm)).toBe('forget')
 })
 
 const SHOP = new Map([[STACK_LABEL, 'shop']])

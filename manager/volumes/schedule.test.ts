@@ -190,10 +190,13 @@ describe('a schedule', () => {
     const swarm = withDatabase({ settings: HOURLY })
 
     swarm.remove('db')
+    swarm.pass(MINUTE_MS)
+    const { outcomes } = swarm.volume()
     swarm.pass(3 * HOUR_MS)
 
+    expect(outcomes).toMatchObject([{ kind: 'backup' }])
     expect([swarm.volume().outcomes, isBackupOverdue(swarm.volume(), swarm.wallMs)]).toEqual([
-      [],
+      outcomes,
       false,
     ])
   })

@@ -49,7 +49,7 @@ function canConvertTogether(view: View, volumes: readonly SwarmVolume[], home: N
     (sum, each) => sum + (getAskedBytes(each) || getSizeBytes(each.settings)),
     0,
   )
-  // A node of an older version reports no room, so it finds out with one volume at a time.
+  // A node that has reported no room finds out with one volume at a time.
   const hasRoom = (node: Node): boolean =>
     (node.description?.volumeSupport?.roomBytes ?? 0) >= neededBytes
   const canMirror = (node: Node): boolean =>

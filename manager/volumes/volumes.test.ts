@@ -98,18 +98,27 @@ describe('a service with one replica', () => {
     expect(swarm.volume()).toMatchObject({ nodeId: 'n1', epoch: 1 })
   })
 
-  test('spreads while it has several replicas, and then keeps the task at home', () => {
-    const swarm = new VolumeSwarm()
-    swarm.create('db')
+  test('keeps all replicas at the home if they write', () => {
+    const swarm = withDatabase()
+
     swarm.update('db', { replicas: 3 })
+
+    expect(swarm.where('db')).toEqual(['n1', 'n1', 'n1'])
+  })
+
+  test('spreads while it has several replicas that only read, and then keeps the task at home', () => {
+    const swarm = new VolumeSwarm()
+    const mounts = [volumeMount('data', { readOnly: true })]
+    swarm.create('db', { mounts })
+    swarm.update('db', { mounts, replicas: 3 })
     const spread = swarm.where('db')
     swarm.turn('n1', 'down')
     swarm.pass(MINUTE_MS)
     swarm.turn('n1', 'ready')
-    swarm.update('db', { replicas: 4 })
+    swarm.update('db', { mounts, replicas: 4 })
     const atHome = swarm.running('db').filter(({ nodeId }) => nodeId === 'n1')
 
-    swarm.update('db', { replicas: 1 })
+    swarm.update('db', { mounts, replicas: 1 })
 
     expect(spread).toEqual(['n1', 'n2', 'n3'])
     expect(atHome).toMatchObject([{ slot: 4 }])
@@ -399,7 +408,7 @@ describe("Docker's behaviour", () => {
   ])
 
   test.each<[string, Wanted]>([
-    ['several replicas', { replicas: 2 }],
+    ['several readers', { replicas: 2, mounts: [volumeMount('data', { readOnly: true })] }],
     ['driver options', { mounts: [volumeMount('data', { volumeOptions: options })] }],
     ['per-node', { settings: { perNode: true } }],
     ['a name per node', { mounts: ['data-{{.Node.Hostname}}'] }],

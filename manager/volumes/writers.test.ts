@@ -1,6 +1,8 @@
 /** Tests that only one task writes to a database's volume, and that no order of events blocks it. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
+import { cluster } from '../../test/build.ts'
+import { OLDEST_VERSION } from '../model/cluster-version.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeMount, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
@@ -43,9 +45,10 @@ test.each<Wanted>([
 test.each([
   ['at once', 0],
   ['just after a late start', 60_000],
-])('a new volume that is scaled %s waits until its node could find a database', (_name, idleMs) => {
+])('during an upgrade, a new volume that is scaled %s waits until its node could find a database', (_name, idleMs) => {
   const [database, other] = [true, false].map((isDatabase) => {
-    const swarm = new ListingSwarm()
+    const spec = { waitsForVolumes: true }
+    const swarm = new ListingSwarm({ clusters: [cluster({ clusterVersion: OLDEST_VERSION, spec })] })
     swarm.create('db')
     if (idleMs > 0) {
       swarm.update('db', { replicas: 0 })

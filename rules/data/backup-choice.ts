@@ -24,7 +24,6 @@ export type BackupWish = {
   readonly name: string
   /** The id of a backup or its beginning, or empty for the newest backup. */
   readonly snapshot: string
-  /** Older managers send none. They could not pass on a user's consent either. */
   readonly terms: RestoreTerms | undefined
 }
 

@@ -42,11 +42,8 @@ class Swarm extends VolumeSwarm {
   /** Whether each backup gives up an old one, whose id is the volume's name. */
   expires = false
 
-  constructor(count = 1, support: Partial<VolumeSupport> = {}, version = CLUSTER_VERSION) {
-    const nodes = Array.from({ length: count }, (_, at) => {
-      const node = volumeNode(`n${at + 1}`, { listsCopies: true, ...support })
-      return { ...node, description: node.description && { ...node.description, version } }
-    })
+  constructor(count = 1, support: Partial<VolumeSupport> = {}) {
+    const nodes = Array.from({ length: count }, (_, at) => volumeNode(`n${at + 1}`, { listsCopies: true, ...support }))
     super({ nodes })
     this.protect()
   }
@@ -153,7 +150,6 @@ describe('the schedule', () => {
 
   test.each<[string, () => Swarm]>([
     ['a plain volume', () => withDatabase(new Swarm(1, { btrfs: false }))],
-    ['an older home', () => withDatabase(new Swarm(1, {}, 5))],
     ['a declared stop', () => withDatabase(new Swarm(), declare({ stop: true }))],
     ['a retention of the last five', () => withDatabase(new Swarm(), declare({ keep: LAST_FIVE }))],
   ])('stays nightly for %s', (_, make) => {
@@ -175,20 +171,6 @@ describe('the schedule', () => {
     swarm.edit({ stop: false })
 
     expect(swarm.backup().everyMs).toBe(HOUR_MS)
-  })
-
-  test('becomes hourly only when the settings of an upgraded swarm are stated again', () => {
-    const swarm = new Swarm()
-    const production = { ...getProduction(swarm.view), statedVersion: 0 }
-    swarm.write([
-      { kind: 'update', table: 'clusters', object: { ...getCluster(swarm.view), production } },
-    ])
-    swarm.create('own', { mounts: ['own'], ...declare({ everyMs: DAY_MS }) })
-    expect(withDatabase(swarm).backup().everyMs).toBe(DAY_MS)
-
-    swarm.protect().update('own', { mounts: ['own'] })
-
-    expect([swarm.backup().everyMs, swarm.backup('own').everyMs]).toEqual([HOUR_MS, DAY_MS])
   })
 
   test.each<Partial<BackupSettings>>([
@@ -221,12 +203,6 @@ describe('the schedule', () => {
 
     expect(list(0)).toEqual(list(1))
     expect(new Set(list(0)).size).toBe(3)
-  })
-
-  test('gives an older home no retention that it would misread', () => {
-    const swarm = withDatabase(new Swarm(1, {}, 5), declare({ keep: { ...LAST_FIVE, hourly: 9 } }))
-
-    expect(swarm.done('backup')).toMatchObject([{ keep: undefined }])
   })
 })
 
@@ -282,12 +258,6 @@ test('a restored swarm takes the newest hourly backup, although it has never hea
     'it is restored',
   )
   expect(chooseBackup(backups, { ...order, repository: '/b' })).toMatchObject({ id: 'hour2' })
-})
-
-test('a retention of hours needs upgraded managers', () => {
-  const backup = { ...emptyBackupSettings, keep: { ...emptyBackupRetention, hourly: 1 } }
-
-  expect(findNewSetting({ backup })).toEqual({ since: 6, name: 'keeping hourly backups' })
 })
 
 describe('turns', () => {

@@ -89,7 +89,7 @@ const checkTrial: Check = (view, volume, wallMs) => {
     ]
   if (getCheckDelayDays(view, volume, wallMs) < CHECK_LATE_DAYS) return []
   const message = `the check of the backups of volume ${name} is overdue`
-  return [{ ...problem(message, 'check that its home is up and upgraded'), severity: 'warning' }]
+  return [{ ...problem(message, 'check that its home is up'), severity: 'warning' }]
 }
 
 const checkPrune: Check = (view, volume, wallMs) => {

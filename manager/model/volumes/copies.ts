@@ -12,12 +12,6 @@ export function newDivergedCopy(nodeId: string, epoch: number, sinceWallMs: numb
   return { ...emptyKeptCopy, nodeId, epoch, reason: 'diverged', sinceWallMs }
 }
 
-/** Returns whether the node and all managers know shortened fences, moments and handovers. */
-export function isUpToDate(view: View, nodeId: string): boolean {
-  const support = view.nodes.get(nodeId)?.description?.volumeSupport
-  return support?.listsCopies === true
-}
-
 export function listsAllCopies(node: Node | undefined): boolean {
   const support = node?.description?.volumeSupport
   return support?.listsCopies === true && !support.isPartial

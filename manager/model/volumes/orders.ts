@@ -55,7 +55,7 @@ export function listOrders(
     homed.every(({ isStaying }) => isStaying) &&
     !mirrored.some((each) => isNodeUp(view, each.nodeId) && each.mirror?.link?.fault === 'none')
   return {
-    // A node of an older version claims nothing, and runs its tasks as before.
+    // A node that cannot manage volumes claims nothing, and still runs its tasks.
     homes: homed
       .filter(
         ({ claim, settings, mirror }) => (!claim || takesOrders) && (!settings?.perNode || mirror),

@@ -234,7 +234,7 @@ const checkPrograms: Check = (view, volume) => {
   const support = home.description?.volumeSupport
   if (support === undefined) {
     const message = `${node} cannot manage volumes, so the settings of volume ${name} have no effect`
-    return needsHome(settings) ? [problem(message, 'upgrade it, and let it use containerd')] : []
+    return needsHome(settings) ? [problem(message, 'let it use containerd')] : []
   }
   const found: VolumeProblem[] = []
   if (wantsSnapshots(settings) && !support.btrfs)

@@ -36,7 +36,7 @@ const PACKAGES: Readonly<Record<Tool, string>> = {
 export function findMissingTool(node: Node, tools: readonly Tool[]): string | undefined {
   const support = node.description?.volumeSupport
   if (support === undefined)
-    return `${nameOfNode(node)} cannot manage volumes: upgrade it, and let it use containerd`
+    return `${nameOfNode(node)} cannot manage volumes: let it use containerd`
   const missing = tools.find((tool) => !support[tool])
   return missing && `${nameOfNode(node)} lacks ${PACKAGES[missing]}`
 }
