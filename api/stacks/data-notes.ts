@@ -37,6 +37,7 @@ import {
   listEndingRoutes,
   listKeptSettings,
 } from './protection-notes.ts'
+import { listEndingReach } from './reach-notes.ts'
 import { listVolumeNotes } from './volume-notes.ts'
 
 /** `Warnings` name a danger to data. `Notes` are harmless, so Docker clients do not get them. */
@@ -111,6 +112,7 @@ export function describeData(
   return {
     Warnings: [
       ...listEndingRoutes(before, later),
+      ...listEndingReach(before, later),
       ...listLoginWarnings(caller, before, later),
       ...(seesData ? listEndingMounts(before, later) : []),
       ...(seesData ? listEndingProtection(caller, before, later) : []),

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { newSeededRandom } from '../../lib/random.ts'
+import { isProduction } from '../../manager/model/production.ts'
 import { findVolume } from '../../manager/model/volumes/homes.ts'
 import { removeVolume } from '../../manager/volumes/removal.ts'
 import { deployAs, startProduction } from '../../test/production-swarm.ts'
@@ -14,8 +15,8 @@ function fileOf(mounts: string, service = 'db'): string {
 volumes: { pgdata: , pg_data: , copy: { name: copy }, theirs: { name: other_pgdata } }`
 }
 
-async function start(options = {}): Promise<StackSwarm> {
-  const swarm = await startProduction(options)
+async function start(): Promise<StackSwarm> {
+  const swarm = await startProduction()
   await deployAs(swarm, fileOf('pgdata:/d'), 'shop')
   return swarm
 }
@@ -80,12 +81,14 @@ test('a rollback needs no confirmation', async () => {
   expect([code, swarm.getService('db').spec?.task?.container?.mounts.length]).toEqual([0, 1])
 })
 
-test('production settings of an earlier release only warn', async () => {
-  const swarm = await start({ statedVersion: 5 })
+test('a swap is refused without production settings too', async () => {
+  const swarm = await start()
+  await swarm.cli.run('swarm', 'update', '--production=false', '--yes')
+  expect(isProduction(swarm.view())).toBe(false)
 
   const { code, err } = await deployAs(swarm, fileOf('pg_data:/d'), 'shop')
 
-  expect([code, err]).toEqual([0, expect.stringContaining('no longer mounts volume shop_pgdata')])
+  expect([code, err]).toEqual([1, expect.stringContaining(SWAP)])
 })
 
 test("the dashboard's editor is refused too, and its plan names the volumes", async () => {
@@ -115,13 +118,13 @@ test.each([
   ['pg_data:/d', true],
   ['pgdata:/d', false],
   ['pgdata:/d, pg_data:/e', false],
-])('after stack rm, %s gets a warning: %s', async (mounts, isWarned) => {
-  const swarm = await start({ statedVersion: 0 })
+])('after stack rm, %s is refused: %s', async (mounts, isRefused) => {
+  const swarm = await start()
   await swarm.cli.run('stack', 'rm', 'shop')
 
   const { err } = await deployAs(swarm, fileOf(mounts), 'shop')
 
-  expect(err.includes('no longer mounts its data in shop_pgdata')).toBe(isWarned)
+  expect(err.includes('without the data in volume shop_pgdata')).toBe(isRefused)
 })
 
 test('stack rm is no way around the confirmation', async () => {

@@ -363,12 +363,12 @@ describe('set', () => {
 })
 
 test.each([
-  ['set shop_busy', 125, 'name a setting'],
-  ['set shop_busy --keep-last 2', 125, 'add --backup-to'],
-  ['set shop_busy --backup-to /b', 125, 'add --password-secret'],
-  ['set shop_files --no-backup --backup-stop', 125, 'cannot be combined'],
-  ['set shop_files --backup-at 24:00', 125, 'a time like 03:00'],
-  ['set shop_files --interval 1s', 1, 'at least 5s'],
+  ['update shop_busy', 125, 'name a setting'],
+  ['update shop_busy --keep-last 2', 125, 'add --backup-to'],
+  ['update shop_busy --backup-to /b', 125, 'add --password-secret'],
+  ['update shop_files --no-backup --backup-stop', 125, 'cannot be combined'],
+  ['update shop_files --backup-at 24:00', 125, 'a time like 03:00'],
+  ['update shop_files --interval 1s', 1, 'at least 5s'],
   ['move shop_files gamma', 1, 'node gamma not found'],
   ['backup shop_busy', 125, 'has no repository'],
   ['backup shop_files --stop --command x', 125, 'leave out --stop'],
@@ -551,17 +551,22 @@ describe('declarations', () => {
     },
   )
 
-  test('waiting for volumes is turned off and on, and other updates keep it', async () => {
+  test('waiting for volumes cannot be turned off', async () => {
     await start(withVolumeSupport(WORLD))
 
-    for (const [flags, waits] of [
-      ['--task-history-limit 3', true],
-      ['--wait-for-volumes=false', false],
-      ['--task-history-limit 4', false],
-      ['--wait-for-volumes', true],
-    ] as const) {
-      await succeed(`swarm update ${flags}`)
-      expect(await succeed('info')).toMatch(new RegExp(`Wait For Volumes: +${waits}`))
-    }
+    await succeed('swarm update --wait-for-volumes')
+    const { code, err } = await run('swarm update --wait-for-volumes=false')
+
+    expect([code > 0, err]).toEqual([true, expect.stringContaining('without its data')])
+    expect(await succeed('info')).toMatch(/Wait For Volumes: +true/)
+  })
+
+  test('a mirror and backups can be ended before a volume has them', async () => {
+    await start(withVolumeSupport(WORLD))
+
+    await succeed('volume update later --mirrors 0 --no-backup')
+
+    const [volume] = swarm.backend.store.view().volumes.list()
+    expect(volume?.stated?.off).toEqual(['mirrors', 'backup'])
   })
 })

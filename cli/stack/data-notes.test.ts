@@ -11,6 +11,8 @@ afterEach(() => swarm.close())
 
 const CREATE = ['service', 'create', '--detach', '--no-resolve-image', '--name', 'db']
 
+const SPREAD = 'placement: { max_replicas_per_node: 1 }'
+
 function fileOf(db: string, others = ''): string {
   return `services:\n  db: { image: x, ${db} }\n${others}volumes: { data: , more: }\n`
 }
@@ -42,7 +44,11 @@ describe('a named volume', () => {
   })
 
   test.each([
-    ['deploy: { replicas: 3 }', '', 'is separate on each node, because shop_db has 3 replicas'],
+    [
+      `deploy: { replicas: 3, ${SPREAD} }`,
+      '',
+      'is separate on each node, because shop_db has 3 replicas',
+    ],
     ['deploy: { mode: global }', '', 'is separate on each node, because shop_db is global'],
     ['init: true', 'x-tsswarm: { per_node: true }', 'because it has the setting per-node'],
     [
@@ -74,11 +80,11 @@ describe('a named volume', () => {
     ).toBe('note: volume d1 lives on h1\nnote: volume d2 lives on h1\n')
   })
 
-  test('that loses its home to more replicas gets a warning', async () => {
+  test('that loses its home to more readers gets a warning', async () => {
     swarm = await StackSwarm.start()
-    await swarm.deploy(fileOf(`volumes: [data:/d], ${on('h2')}`))
+    await swarm.deploy(fileOf(`volumes: ['data:/d:ro'], ${on('h2')}`))
 
-    for (const err of await planAndDeploy(fileOf('volumes: [data:/d], scale: 2')))
+    for (const err of await planAndDeploy(fileOf("volumes: ['data:/d:ro'], scale: 2")))
       expect(err).toMatch(
         /^warning: the data of volume shop_data is on h2, but shop_db has 2 replicas/,
       )
@@ -86,7 +92,7 @@ describe('a named volume', () => {
 
   test('that loses its home to service scale gets a warning', async () => {
     swarm = await StackSwarm.start()
-    await swarm.deploy(fileOf('volumes: [data:/d]'))
+    await swarm.deploy(fileOf("volumes: ['data:/d:ro']"))
 
     expect((await swarm.cli.run('service', 'scale', '--detach', 'shop_db=2')).err).toMatch(
       /^the data of volume shop_data is on h., but shop_db has 2 replicas/,
@@ -111,17 +117,6 @@ describe('a named volume', () => {
 
     for (const err of await planAndDeploy(fileOf(`volumes: [data:/d], ${on('h2')}`, reader)))
       expect(err).toContain('warning: shop_db and shop_reader do not share volume shop_data')
-  })
-
-  test('of an upgraded swarm gets the advice to wait for it, once', async () => {
-    swarm = await StackSwarm.start({ clusterVersion: 3 })
-    const file = fileOf('volumes: [data:/d, more:/e]')
-    expect((await swarm.deploy(file)).err).toBe(
-      'note: volumes get a home once all managers are upgraded\n',
-    )
-    swarm.upgrade()
-
-    expect((await swarm.deploy(file)).err.match(/--wait-for-volumes/g)).toHaveLength(1)
   })
 })
 
@@ -207,7 +202,6 @@ describe('start-first', () => {
   })
 
   test.each([
-    [['--mount', 'src=w,dst=/data']],
     [['--mount', 'src=w,dst=/data,ro']],
     [['--mount', 'src=w,dst=/data', '--replicas', '2']],
     [['--mount', 'dst=/data']],
@@ -233,7 +227,7 @@ describe('start-first', () => {
 
     expect(await swarm.postAsDocker('/v1.50/services/create', spec)).toEqual({
       ID: expect.any(String),
-      Warnings: [expect.stringContaining(WARNING)],
+      Warnings: [expect.stringContaining('two tasks of db write to volume w and /srv/w')],
     })
   })
 })

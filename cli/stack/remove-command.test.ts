@@ -20,12 +20,3 @@ test.each([
   expect(result).toMatchObject({ code, err: expect.stringMatching(err) })
   expect(swarm.view().services.size).toBe(services)
 })
-
-test('stack rm asks nothing without safeguards', async () => {
-  const swarm = await startProduction({ statedVersion: 0 })
-  await swarm.deploy('services: { web: { image: web } }')
-
-  const result = await runCli(swarm.cli.host, ['stack', 'rm', 'shop'], { answer: 'n\n' })
-
-  expect([result.code, result.err, swarm.view().services.size]).toEqual([0, '', 0])
-})

@@ -152,6 +152,8 @@ describe('x-tsswarm on a volume', () => {
       code: 0,
       err: expect.stringContaining('secret shop_key stays'),
     })
+    expect((await run('secret', 'rm', 'shop_key')).err).toContain('--no-backup')
+    await run('volume', 'update', 'shop_data', '--no-backup')
     expect(await run('secret', 'rm', 'shop_key')).toMatchObject({ code: 0 })
     expect(swarm.view().secrets.size).toBe(0)
   })
@@ -181,25 +183,6 @@ describe('an external volume', () => {
 
     expect(await swarm.deploy(EXTERNAL.replace('volumes:\n', job))).toMatchObject({ code: 0 })
     expect(swarm.listNodeIds('db-pre-start-1', 'job')).toEqual(['node3', 'node3'])
-  })
-
-  test('deploys during an upgrade, and restarts no task or job after it', async () => {
-    swarm = await StackSwarm.start({ clusterVersion: 3, files: { key: 'a' } })
-    expect((await swarm.deploy(withSettings('standbys: 1'))).err).toContain(
-      'needs cluster version 4',
-    )
-    expect(await swarm.deploy(EXTERNAL)).toMatchObject({ code: 0 })
-    expect(swarm.getService('db').spec?.volumes).toEqual([])
-    expect((await swarm.cli.run('stack', 'export', 'shop')).err).toBe('')
-    const tasks = swarm.listTaskIds()
-    const { jobStatus } = swarm.getService('db-pre-start-1')
-    swarm.reportVolumes(swarm.listNodeIds('db-pre-start-1')[0] ?? '', ['data'])
-    swarm.upgrade()
-
-    expect(await swarm.deploy(EXTERNAL)).toMatchObject({ code: 0 })
-    expect(swarm.getService('db').spec?.volumes).toMatchObject([{ external: true }])
-    expect(swarm.getService('db-pre-start-1').jobStatus).toEqual(jobStatus)
-    expect(swarm.listTaskIds()).toEqual(tasks)
   })
 
   test('can be unmounted by a client that does not know its declaration', async () => {

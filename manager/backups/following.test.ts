@@ -38,13 +38,16 @@ test.each(Object.entries(DEEDS))('one backup follows %s, and displaces none', (_
   expect(listBackups(swarm, 20 * MINUTE_MS)).toHaveLength(1)
 })
 
-test.each(Object.entries(DEEDS))('without production settings, a backup follows %s too', (_deed, act) => {
-  const swarm = newSwarm(false)
+test.each(Object.entries(DEEDS))(
+  'without production settings, a backup follows %s too',
+  (_deed, act) => {
+    const swarm = newSwarm(false)
 
-  act(swarm)
+    act(swarm)
 
-  expect(listBackups(swarm, MINUTE_MS)).toHaveLength(1)
-})
+    expect(listBackups(swarm, MINUTE_MS)).toHaveLength(1)
+  },
+)
 
 test('the last backup waits until the tasks have ended, and is repeated if it fails', () => {
   const swarm = newSwarm()

@@ -12,7 +12,7 @@ import {
   type VolumeRestore,
 } from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
-import { backupTo, VolumeSwarm, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
+import { backupTo, type VolumeSwarm, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule, toRestoredSchedule } from '../model/backup-schedule.ts'
 import { judgeServices } from '../model/survival/survival.ts'
@@ -230,7 +230,10 @@ describe('a check', () => {
 
     swarm.failing.clear()
     swarm.pass(HOUR_MS)
-    expect([swarm.problems(), swarm.readTable()]).toEqual(['', [expect.stringMatching(/ back, daily$/)]])
+    expect([swarm.problems(), swarm.readTable()]).toEqual([
+      '',
+      [expect.stringMatching(/ back, daily$/)],
+    ])
   })
 
   test('that gets no answer does not hide the damage that an earlier one has found', () => {
@@ -374,4 +377,3 @@ describe('a restore', () => {
     expect([swarm.where('db'), swarm.volume().isRestoreDue]).toEqual([['n2'], false])
   })
 })
-

@@ -1,6 +1,5 @@
 /** Tests what `tsswarm doctor` and `service ps` say about volumes that have a home. */
-import { describe, expect, test } from 'vitest'
-import { newTaskErrors } from '../../api/routes/swarm/tasks.ts'
+import { expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { Node, Task, VolumeSupport } from '../../proto/gen/objects.ts'
 import {
@@ -47,7 +46,6 @@ type Scene = {
   readonly h2?: Part<Node>
   readonly task?: Part<Task>
   readonly isFenced?: boolean
-  readonly waits?: boolean | 'unset'
 }
 
 const DOWN: Part<Node> = { status: { state: 'down' } }
@@ -59,12 +57,12 @@ function has(support: Partial<VolumeSupport>): Part<Node> {
   return { description: { volumeSupport: { ...all, ...support } } }
 }
 
-function viewOf({ volume, h1 = {}, h2 = {}, task: part, waits = true, isFenced }: Scene): View {
+function viewOf({ volume, h1 = {}, h2 = {}, task: part, isFenced }: Scene): View {
   const disconnect = isFenced ? { ...emptyDisconnect, stopAfterMs: 10_000 } : undefined
   const host = (id: string, given: Part<Node>): Node => node({ id, ...has({}), ...given })
   const status = { state: 'running' } as const
   return storeWith({
-    clusters: [cluster({ spec: { waitsForVolumes: waits === 'unset' ? undefined : waits } })],
+    clusters: [cluster()],
     nodes: [...(h1 === 'removed' ? [] : [host('h1', h1)]), host('h2', h2)],
     services: [service({ id: 'db', spec: { task: { ...SPEC, disconnect } } })],
     tasks: [task({ serviceId: 'db', nodeId: 'h1', spec: SPEC, status, ...part })],
@@ -136,7 +134,6 @@ test.each<[string, Scene]>([
   ['a volume that is 80% full', filled(80)],
   ['a failed move whose drain is over', { volume: FAILED_MOVE }],
   ['a node that lacks programs that no volume needs', { h1: has({ btrfs: false, restic: false }) }],
-  ['a swarm whose operator has turned waiting off', { waits: false }],
   ['an unused volume on a node that is down', { h1: DOWN, volume: { users: [] } }],
   [
     'the old copy after a move',
@@ -176,11 +173,6 @@ test.each<[string, Scene, RegExp]>([
     'a removed home without users',
     { h1: 'removed', volume: { users: [] } },
     /^warning .*volume forget data/,
-  ],
-  [
-    'a lost home that nothing waits for',
-    { h1: DOWN, waits: false },
-    /^problem .* db may start on another node .*--wait-for-volumes/,
   ],
   [
     'a copy that a task misses',
@@ -275,19 +267,9 @@ test.each<[string, Scene, RegExp]>([
     /^warning .* h2 has an old copy .*volume rm data' on h2/,
   ],
   [
-    'an upgraded swarm',
-    { waits: 'unset' },
-    /^warning .*\(volume data\) \| .*swarm update --wait-for-volumes/,
-  ],
-  [
-    'a task that was replaced with other data',
+    'data that an earlier release has left behind',
     { volume: REPLACED },
-    /^problem data was left behind on h2: .* started on h1 .*adopt data h2/,
-  ],
-  [
-    'a replacement for a node that keeps no known copy',
-    { h2: DOWN, volume: { outcomes: [REPLACEMENT] } },
-    /^problem data was left behind on h2/,
+    /^warning h2 keeps an old copy .*adopt data h2/,
   ],
   [
     'a service that cannot share the home',
@@ -353,23 +335,6 @@ test('a caller who may not read nodes does not take the home for removed', () =>
   const view = storeWith({ volumes: [DATA] }).view()
 
   expect(listVolumeProblems(view, DATA, NOW_MS)).toEqual([])
-})
-
-describe('a task that runs with other data', () => {
-  const errorOf = (scene: Scene): string | undefined => {
-    const view = viewOf(scene)
-    return [...view.tasks.list()].map(newTaskErrors(view))[0]?.status?.error
-  }
-
-  test('says so in its error', () => {
-    expect(errorOf({ volume: REPLACED })).toMatch(/^data was left behind on h2: /)
-  })
-
-  test('has no error after a user has chosen a copy', () => {
-    const outcomes = [REPLACEMENT, { ...REPLACEMENT, cause: 'request' } as const]
-
-    expect(errorOf({ volume: { ...REPLACED, outcomes } })).toBe('')
-  })
 })
 
 test('a mirror that is down is an effect of its node', () => {

@@ -18,7 +18,7 @@ test.each<[string, Wanted]>([
   expect(() => new VolumeSwarm().create('db', wanted)).toThrow(message)
 })
 
-test('the password of backups cannot be removed while a service mounts the volume', () => {
+test('the password of backups cannot be removed while a volume needs it', () => {
   const swarm = new VolumeSwarm()
   const removeSecret = (): unknown =>
     swarm.send({ kind: 'secretRemove', secretRemove: { id: 'pw' } })
@@ -26,6 +26,8 @@ test('the password of backups cannot be removed while a service mounts the volum
   expect(removeSecret).toThrow("secret 'pw' is in use by the backups of volume data")
 
   swarm.remove('db')
+  expect(removeSecret).toThrow('--no-backup')
+  swarm.set({})
   removeSecret()
 
   expect([...swarm.view.secrets.list()]).toEqual([])

@@ -2,10 +2,10 @@
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import type { Cluster, Node } from '../../proto/gen/objects.ts'
+import type { Node } from '../../proto/gen/objects.ts'
 import { emptySwarmVolume, emptyVolumeOrders } from '../../proto/gen/volumes.ts'
-import { cluster, service, storeWith, task } from '../../test/build.ts'
-import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
+import { service, storeWith, task } from '../../test/build.ts'
+import { holding, specOf, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
 import { findVolumeRule } from '../model/volumes/placement.ts'
 
 /** Returns a swarm in which each node has a copy of its own. `db` runs on n2, and has left one on n1. */

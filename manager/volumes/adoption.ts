@@ -1,3 +1,8 @@
+/**
+ * Makes the node that already has a volume's data its home. The data may come from before an
+ * upgrade, from `docker volume create`, or from a service that had several replicas. The scheduler
+ * gives a home only to volumes that exist nowhere.
+ */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { describeDoubt } from '../model/volumes/doubt.ts'
 import { findFirstCopy } from '../model/volumes/first-copy.ts'

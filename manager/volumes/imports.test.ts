@@ -12,9 +12,7 @@ import {
   emptyVolumeImport,
   type VolumeImport,
 } from '../../proto/gen/volumes.ts'
-import { cluster, node } from '../../test/build.ts'
 import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
-import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 
 const GIB = 1_024 * MIB
 const FOLDER = { volumeLabels: new Map([[FOLDER_LABEL, './data']]) }

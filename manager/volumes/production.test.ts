@@ -251,7 +251,6 @@ test.each<[string, string, readonly Partial<VolumeSupport>[]]>([
   ['one host', 'plain', [FIT]],
   ['hosts without QEMU', 'standby', [{}, {}]],
   ['hosts without QEMU and btrfs', 'plain', [{ btrfs: false }, { btrfs: false }]],
-  ['hosts without rsync', 'plain', [0, 0].map(() => ({ ...FIT, rsync: false }))],
   ['hosts without restic', 'mirror', [0, 0].map(() => ({ ...FIT, restic: false }))],
 ])('a new swarm with %s starts a task at once, and raises no alarm', (_hosts, is, supports) => {
   const swarm = new Swarm(...supports).turnOn('')
@@ -263,6 +262,17 @@ test.each<[string, string, readonly Partial<VolumeSupport>[]]>([
   swarm.pass(HOUR_MS)
   expect(swarm.running('db').map(({ id }) => id)).toEqual(tasks.map(({ id }) => id))
   expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toEqual([])
+})
+
+test('hosts without rsync start a task at once, and say what they lack', () => {
+  const swarm = new Swarm({ ...FIT, rsync: false }, { ...FIT, rsync: false }).turnOn('')
+
+  swarm.create('db')
+
+  expect([swarm.running('db').length, swarm.protection()]).toEqual([1, 'plain'])
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
+    { severity: 'warning', advice: 'install rsync there' },
+  ])
 })
 
 test('replicas share one protected volume, unless it is a cache', () => {

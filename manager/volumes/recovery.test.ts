@@ -1,6 +1,5 @@
 /** Tests rare paths on the way back from a fault. The simulator reaches them only by chance. */
 import { expect, test } from 'vitest'
-import { cluster } from '../../test/build.ts'
 import { holding, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
 
 function adoptEmpty(swarm: VolumeSwarm, nodeId: string): void {
@@ -60,7 +59,6 @@ test('files whose claim was overtaken stay listed, under both epochs that they m
     { nodeId: 'n1', epoch: 1, reason: 'diverged' },
   ])
 })
-
 
 test('a job that may not restart does not run again after a switch has stopped it', () => {
   const swarm = new VolumeSwarm()

@@ -25,7 +25,8 @@ test('a standby copies once per interval, and the home keeps only the last snaps
   expect(copies[0]).toMatchObject({ nodeId: 'n2', epoch: 0, images: [{ image: 'db:1' }] })
   expect(swarm.volume().standbys).toMatchObject([{ nodeId: 'n2', snapshot: last }])
   expect(swarm.orders('n1').homes).toMatchObject([
-{ keepSnapshots: [last], readers: [{ nodeId: 'n2', jobId: last, isFinal: false }] }])
+    { keepSnapshots: [last], readers: [{ nodeId: 'n2', jobId: last, isFinal: false }] },
+  ])
 })
 
 test('a failing copy is repeated with pauses, and the last good one stays', () => {

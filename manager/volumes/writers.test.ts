@@ -2,9 +2,9 @@
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import { cluster } from '../../test/build.ts'
-import { OLDEST_VERSION } from '../model/cluster-version.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeMount, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
+import { OLDEST_VERSION } from '../model/cluster-version.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 
 const target = '/var/lib/postgresql/data'
@@ -45,26 +45,31 @@ test.each<Wanted>([
 test.each([
   ['at once', 0],
   ['just after a late start', 60_000],
-])('during an upgrade, a new volume that is scaled %s waits until its node could find a database', (_name, idleMs) => {
-  const [database, other] = [true, false].map((isDatabase) => {
-    const spec = { waitsForVolumes: true }
-    const swarm = new ListingSwarm({ clusters: [cluster({ clusterVersion: OLDEST_VERSION, spec })] })
-    swarm.create('db')
-    if (idleMs > 0) {
-      swarm.update('db', { replicas: 0 })
-      swarm.pass(idleMs)
-      swarm.update('db', {})
-    }
-    swarm.update('db', { replicas: 2 })
-    swarm.pass(8_000)
-    expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume data is new')])
-    if (isDatabase) reportDatabase(swarm)
-    swarm.pass(3_000)
-    return swarm.where('db')
-  })
+])(
+  'during an upgrade, a new volume that is scaled %s waits until its node could find a database',
+  (_name, idleMs) => {
+    const [database, other] = [true, false].map((isDatabase) => {
+      const spec = { waitsForVolumes: true }
+      const swarm = new ListingSwarm({
+        clusters: [cluster({ clusterVersion: OLDEST_VERSION, spec })],
+      })
+      swarm.create('db')
+      if (idleMs > 0) {
+        swarm.update('db', { replicas: 0 })
+        swarm.pass(idleMs)
+        swarm.update('db', {})
+      }
+      swarm.update('db', { replicas: 2 })
+      swarm.pass(8_000)
+      expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume data is new')])
+      if (isDatabase) reportDatabase(swarm)
+      swarm.pass(3_000)
+      return swarm.where('db')
+    })
 
-  expect([database, other]).toEqual([['n1'], ['n1', 'n2']])
-})
+    expect([database, other]).toEqual([['n1'], ['n1', 'n2']])
+  },
+)
 
 test.each<Wanted>([
   DB,

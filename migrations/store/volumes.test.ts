@@ -5,11 +5,10 @@ import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { getCluster } from '../../manager/ca/ca.ts'
 import { getMethod } from '../../manager/model/checkpoints/sets.ts'
 import { findNightlyBackup, getProduction } from '../../manager/model/production.ts'
+import { listVolumeProblems } from '../../manager/model/volumes/problems.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
 import type { Change } from '../../manager/store/change.ts'
 import { Draft } from '../../manager/store/draft.ts'
-import { listVolumeProblems } from '../../manager/model/volumes/problems.ts'
-import type { Cluster } from '../../proto/gen/objects.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../proto/gen/production.ts'
 import {
   emptyBackupRetention,
@@ -20,7 +19,7 @@ import {
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { CheckpointSwarm, SUPPORT } from '../../test/checkpoint-swarm.ts'
 import { backupTo, holding, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
-import { migrate } from './migrate.ts'
+import { migrateCluster, migrateVolumes } from './volumes.ts'
 
 const FORMLESS = { mirrors: 0, standbys: 0, snapshots: false }
 
@@ -43,27 +42,23 @@ class Swarm extends CheckpointSwarm {
     return this
   }
 
-  /** Turns the swarm into one of cluster version 3, and upgrades it in the same log entry. */
-  upgradeFromNoVolumes(draft: Draft): this {
-    const cluster = getCluster(this.view)
-    const spec = cluster.spec && { ...cluster.spec, waitsForVolumes: undefined }
-    draft.apply([
-      ...[...this.view.volumes.list()].map(({ id }): Change => ({ kind: 'remove', table: 'volumes', id })),
-      { kind: 'update', table: 'clusters', object: { ...cluster, spec, clusterVersion: 3 } },
-    ])
-    draft.apply(migrate(draft.view, this.random))
-    this.write(draft.changes)
-    return this
-  }
-
-  upgrade(): this {
+  /** `before` are changes that no control loop may see until the migration has run. */
+  upgrade(before: readonly Change[] = []): this {
     this.pass(MINUTE_MS)
-    this.write(migrate(this.view, this.random))
+    const draft = new Draft(this.view)
+    draft.apply(before)
+    const volumes = migrateVolumes(draft.view, this.random)
+    const object = { ...migrateCluster(draft.view, getCluster(draft.view)), clusterVersion: 8 }
+    const others = before.filter(({ table }) => table !== 'clusters')
+    this.write([...others, ...volumes, { kind: 'update', table: 'clusters', object }])
     return this
   }
 
   setProduction(update: Partial<ProductionUpdate>): this {
-    this.send({ kind: 'productionUpdate', productionUpdate: { ...emptyProductionUpdate, ...update } })
+    this.send({
+      kind: 'productionUpdate',
+      productionUpdate: { ...emptyProductionUpdate, ...update },
+    })
     return this
   }
 
@@ -117,8 +112,12 @@ describe('a swarm that never had production settings', () => {
   test('protects its new volumes, and the others when a user asks for it', () => {
     const swarm = withDatabase()
     swarm.create('cache', { mounts: ['cache'], settings: { off: ['mirrors'] } })
-    swarm.toReleased().upgrade().create('new', { mounts: ['new'] })
-    const read = (): readonly string[] => ['data', 'cache', 'new'].map((each) => swarm.protection(each))
+    swarm
+      .toReleased()
+      .upgrade()
+      .create('new', { mounts: ['new'] })
+    const read = (): readonly string[] =>
+      ['data', 'cache', 'new'].map((each) => swarm.protection(each))
     expect(read()).toEqual(['plain', 'plain', 'mirror, checkpoints'])
 
     swarm.setProduction({ isOn: true })
@@ -171,7 +170,7 @@ describe('a swarm with production settings', () => {
   })
 
   test.each<[string, Partial<VolumeSettings>, string[]]>([
-    ['no mirror', { mirrors: 0 }, ['mirrors']],
+    ['no mirror', { mirrors: 0, snapshots: true }, ['mirrors']],
     ['no backups', { backup: undefined }, ['backup']],
     ['a repository', { backup: backupTo({ everyMs: 6 * HOUR_MS, stop: true }) }, []],
   ])('keeps the choice of %s', (_choice, part, chosen) => {
@@ -250,8 +249,7 @@ describe('until the migration has run', () => {
     ['with them', () => withDatabase(new Swarm().protect()).toReleased(0)],
   ])('a second leader finds no volume left to convert %s', (_case, make) => {
     const swarm = make()
-    const listChanges = (): readonly Change[] =>
-      migrate(swarm.view, swarm.random).filter(({ table }) => table === 'volumes')
+    const listChanges = (): readonly Change[] => migrateVolumes(swarm.view, swarm.random)
     expect(listChanges()).toHaveLength(1)
 
     swarm.write(listChanges())
@@ -269,18 +267,28 @@ describe('a swarm that did not wait for volumes', () => {
     swarm.create('db', { settings, mounts: ['data', 'logs'] })
     swarm.create('reader', { settings, mounts: [volumeMount('data', { readOnly: true })] })
     swarm.create('pinned', { settings, on: 'n3' })
-    for (const id of ['n1', 'n2', 'n3']) swarm.put(volumeNode(id, { ...SUPPORT, ...holding('data') }))
-    expect(['db', 'reader', 'pinned'].flatMap((each) => swarm.where(each))).toEqual(['n1', 'n2', 'n3'])
+    for (const id of ['n1', 'n2', 'n3'])
+      swarm.put(volumeNode(id, { ...SUPPORT, ...holding('data') }))
+    expect(['db', 'reader', 'pinned'].flatMap((each) => swarm.where(each))).toEqual([
+      'n1',
+      'n2',
+      'n3',
+    ])
     return swarm
   }
 
+  /** The swarm had neither the declarations nor any stored volume. */
   function upgrade(swarm: Swarm): Swarm {
-    const draft = new Draft(swarm.view)
-    for (const service of swarm.view.services.list()) {
-      const spec = service.spec && { ...service.spec, volumes: [] }
-      draft.apply([{ kind: 'update', table: 'services', object: { ...service, spec } }])
-    }
-    return swarm.upgradeFromNoVolumes(draft)
+    const cluster = getCluster(swarm.view)
+    const spec = cluster.spec && { ...cluster.spec, waitsForVolumes: undefined }
+    return swarm.upgrade([
+      ...[...swarm.view.services.list()].map((service): Change => {
+        const object = { ...service, spec: service.spec && { ...service.spec, volumes: [] } }
+        return { kind: 'update', table: 'services', object }
+      }),
+      ...[...swarm.view.volumes.list()].map(({ id }): Change => ({ kind: 'remove', table: 'volumes', id })),
+      { kind: 'update', table: 'clusters', object: { ...cluster, spec, clusterVersion: 3 } },
+    ])
   }
 
   test('restarts no task and converts no volume, also if it knew no volumes', () => {

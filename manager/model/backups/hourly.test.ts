@@ -22,10 +22,6 @@ import { ListingSwarm } from '../../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../../test/volume-swarm.ts'
 import { getFingerprint } from '../../backups/changes.ts'
 import { BackupRunner } from '../../backups/runner.ts'
-import { getCluster } from '../../ca/ca.ts'
-import { CLUSTER_VERSION } from '../cluster-version.ts'
-import { getProduction } from '../production.ts'
-import { findNewSetting } from '../spec-versions.ts'
 import { judgeServices } from '../survival/survival.ts'
 import { getKnownWallMs } from '../volumes/backups.ts'
 import { listVolumeProblems } from '../volumes/problems.ts'
@@ -43,7 +39,9 @@ class Swarm extends VolumeSwarm {
   expires = false
 
   constructor(count = 1, support: Partial<VolumeSupport> = {}) {
-    const nodes = Array.from({ length: count }, (_, at) => volumeNode(`n${at + 1}`, { listsCopies: true, ...support }))
+    const nodes = Array.from({ length: count }, (_, at) =>
+      volumeNode(`n${at + 1}`, { listsCopies: true, ...support }),
+    )
     super({ nodes })
     this.protect()
   }

@@ -61,7 +61,8 @@ function getMinute({ name, labels }: SwarmVolume): number {
 /** Returns whether the volume is backed up so often that one scheduled backup matters little. */
 export function isBackedUpHourly(volume: SwarmVolume): boolean {
   const { everyMs = 0, keep } = volume.settings?.backup ?? {}
-  const isMeant = Boolean(keep?.hourly) || (volume.production !== undefined && !isStated(volume, 'backup.every'))
+  const isMeant =
+    Boolean(keep?.hourly) || (volume.production !== undefined && !isStated(volume, 'backup.every'))
   return isMeant && everyMs > 0 && everyMs <= HOUR_MS
 }
 
