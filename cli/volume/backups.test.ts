@@ -41,6 +41,7 @@ beforeEach(async () => {
     epoch: 1,
     labels,
     settings,
+    stated: settings,
   }
   world.backend.commit([{ kind: 'create', table: 'volumes', object }])
   world.backend.container = (nodeId) => {

@@ -11,12 +11,7 @@ import type { View } from '../store/view.ts'
  * is a former copy that is about to be set aside. After a `remove` request, the node must leave the
  * files alone.
  */
-export function planRelease(
-  view: View,
-  nodeId: string,
-  name: string,
-  _canKeep = true,
-): VolumeChange | undefined {
+export function planRelease(view: View, nodeId: string, name: string): VolumeChange | undefined {
   const volume = findVolume(view, name)
   if (volume !== undefined && isKeptOn(view, volume, nodeId))
     return { name, action: { kind: 'remove', remove: { nodeId } }, version: undefined }

@@ -286,7 +286,9 @@ describe('a swarm that did not wait for volumes', () => {
         const object = { ...service, spec: service.spec && { ...service.spec, volumes: [] } }
         return { kind: 'update', table: 'services', object }
       }),
-      ...[...swarm.view.volumes.list()].map(({ id }): Change => ({ kind: 'remove', table: 'volumes', id })),
+      ...[...swarm.view.volumes.list()].map(
+        ({ id }): Change => ({ kind: 'remove', table: 'volumes', id }),
+      ),
       { kind: 'update', table: 'clusters', object: { ...cluster, spec, clusterVersion: 3 } },
     ])
   }
