@@ -37,6 +37,7 @@ import { checkTagSettings } from '../model/following/tag-settings.ts'
 import { getFormerSpec } from '../model/history/former-specs.ts'
 import { judgeService, type Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
+import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { isScheduled } from '../model/mode.ts'
 import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
@@ -171,7 +172,7 @@ export function changeSpec(
   const { service, registryAuthFrom = 0, canary = '' } = change
   const keepsJob = change.keepsJob === true || isScheduled(service)
   const before = service.spec ?? emptyServiceSpec
-  const given = withoutUnmounted(before, change.spec)
+  const given = keepInheritedReach(before, withoutUnmounted(before, change.spec), false)
   checkServiceSpec(given)
   checkVolumeOwners(view, service.spec, given)
   const asked = checkAgainst(view, keepProtection(view, service, given), service.id)

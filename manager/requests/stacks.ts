@@ -36,6 +36,7 @@ import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
+import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
@@ -635,7 +636,9 @@ function deployService(
     const { changes, reply } = createService(others, { spec }, context)
     return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
   }
-  const newest = isRollback ? spec : keepFollowedImage(known, spec)
+  const newest = isRollback
+    ? spec
+    : keepInheritedReach(known.spec, keepFollowedImage(known, spec), true)
   const kept = keepForceUpdate(known, keepDigest(known, newest))
   const keepsJob = !hasJobFailed(view, known)
   const canary = isRollback ? NO_CANARY : ''
