@@ -2,7 +2,7 @@
  * Tracks task failures while the CLI polls the API and waits for a service. For each slot, this
  * module counts the failures since the wait began and keeps the last error. The CLI gives up if a
  * failed task is not replaced, a slot's tasks keep failing, or no node accepts a task.
- * `progress.ts` formats the messages.
+ * That ends only the display of a change: `verdict.ts` then waits for the managers' verdict.
  */
 
 import { at, type Json, numberAt, textAt } from '../../lib/json/json.ts'
@@ -100,10 +100,11 @@ export function observeAttempts(
  * sense. Task failures during an update are ignored, because the update has its own failure action.
  */
 export function findGiveUpReason(
-  { failures, overSinceMs, stuckSinceMs }: Attempts,
+  attempts: Attempts,
   { nowMs, isUpdating }: { readonly nowMs: number; readonly isUpdating: boolean },
 ): string | undefined {
-  if ([...stuckSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= STUCK_TIMEOUT_MS))
+  const { failures, overSinceMs } = attempts
+  if (hasStuckTask(attempts, nowMs))
     return 'a task cannot start, and the swarm keeps trying in the background'
   if (isUpdating) return undefined
   if ([...overSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= SUCCESSOR_TIMEOUT_MS))
@@ -112,6 +113,10 @@ export function findGiveUpReason(
     if (ids.size > 1 && nowMs - sinceMs >= FAILING_TIMEOUT_MS)
       return `a task has failed ${ids.size} times in a row, and the swarm keeps trying in the background`
   return undefined
+}
+
+export function hasStuckTask({ stuckSinceMs }: Attempts, nowMs: number): boolean {
+  return [...stuckSinceMs.values()].some((sinceMs) => nowMs - sinceMs >= STUCK_TIMEOUT_MS)
 }
 
 /**

@@ -10,6 +10,7 @@ import type { Invocation } from '../command.ts'
 import { readTaskLines } from '../stack/last-lines.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import {
+  isStuckError,
   newDisplay,
   outlastOutage,
   UNAVAILABLE_MAX_MS,
@@ -18,7 +19,7 @@ import {
 } from './wait.ts'
 
 const POLL_MS = 500
-/** After a service has failed, the command waits this long for the managers to agree. */
+/** The managers wait minutes for a task that cannot start. The command then waits only this long. */
 const VERDICT_MS = 10_000
 const LOG_ATTEMPTS = 3
 const ENDS = { passed: 'verified', replaced: 'changed again before it was verified' }
@@ -96,12 +97,18 @@ export async function awaitVerdict(
   if (shown.status === 'fulfilled' && skipsWatch) return
   if (shown.status === 'fulfilled' && shown.value.isInterrupted) throw newUnverified(changed)
   const seen = shown.status === 'rejected' ? messageOf(shown.reason) : undefined
-  const endMs = seen && !isAtomic ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
+  const givesUp = shown.status === 'rejected' && isStuckError(shown.reason) && !isAtomic
+  const endMs = givesUp ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
   const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen })
   if (last === 'interrupted') throw newUnverified(changed)
   if (last?.State === 'failed') throw await explain(wait, last, seen)
   const isOpen = last?.State === 'open'
   if (seen === undefined && !isOpen) return
+  // The tasks may have recovered. A service that the request has not changed may still be down.
+  if (last?.State === 'passed' && !givesUp) {
+    await showTasks({ signal: new AbortController().signal, isRepeated: true })
+    return
+  }
   const reason = seen ?? `${kind} ${name} was not verified in time: ${last?.Reason}`
   const goesOn = isOpen && last.Obstacle === ''
   const note = goesOn

@@ -12,7 +12,7 @@ import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
-import { findLastError } from './attempts.ts'
+import { findLastError, hasStuckTask } from './attempts.ts'
 import { formatNextSteps } from './canary-progress.ts'
 import { listClosedWarnings } from './closed-ports.ts'
 import type { PollResult } from './poll.ts'
@@ -120,8 +120,15 @@ export async function watchService(
       const progress = progressOf(watch, { ...sight, service }, name)
       const lines = new Map([...progress.lines, ...listClosedWarnings(sight.service)])
       wait.show(lines, progress.end?.kind === 'converged')
-      if (progress.end?.kind === 'failed')
-        throw await explainFailure(client, { ...wait, message: progress.end.message, sight })
+      if (progress.end?.kind === 'failed') {
+        const isStuck = hasStuckTask(progress.watch.attempts, sight.nowMs)
+        throw await explainFailure(client, {
+          ...wait,
+          message: progress.end.message,
+          sight,
+          isStuck,
+        })
+      }
       if (progress.end !== undefined)
         return { name, hasConverged: true, hasCanary: progress.end.kind === 'canary' }
       watch = progress.watch
@@ -137,9 +144,14 @@ export async function watchService(
  */
 async function explainFailure(
   client: Client,
-  failure: { readonly id: string; readonly message: string; readonly sight: PollResult },
+  failure: {
+    readonly id: string
+    readonly message: string
+    readonly sight: PollResult
+    readonly isStuck: boolean
+  },
 ): Promise<SwarmError> {
-  const { id, message, sight } = failure
+  const { id, message, sight, isStuck } = failure
   if (extensionsOf<'service'>(sight.service).UpdateStatus?.Canary?.Result === 'failed-requests')
     return new SwarmError('failed-precondition', message)
   const tasks = listAt(await client.get('/tasks', { filters: encodeFilters({ service: [id] }) }))
@@ -149,8 +161,13 @@ async function explainFailure(
   const hint = `tsswarm service logs ${name}; all attempts: tsswarm service ps --no-trunc ${name}`
   const withoutAdvice = `${message}. Last error${error}`
   return new SwarmError('failed-precondition', `${withoutAdvice}. Logs: ${hint}`, {
-    facts: { withoutAdvice },
+    facts: { withoutAdvice, isStuck },
   })
+}
+
+/** Returns whether a wait has ended because a task has not been able to start. */
+export function isStuckError(error: unknown): boolean {
+  return error instanceof SwarmError && error.facts['isStuck'] === true
 }
 
 /**

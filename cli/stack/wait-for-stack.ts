@@ -11,7 +11,7 @@ import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { formatNextSteps } from '../service/canary-progress.ts'
 import { newWatch, unchangedWatch } from '../service/progress.ts'
-import { newDisplay, outlastOutage, watchService } from '../service/wait.ts'
+import { isStuckError, newDisplay, outlastOutage, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
 import { readLastLines } from './last-lines.ts'
 
@@ -27,6 +27,8 @@ type Options = {
   readonly signal?: AbortSignal
   /** Returns whether a service that has converged has only done so with its old version. */
   readonly isOverruled?: () => Promise<boolean>
+  /** Whether the update statuses are those of earlier updates. */
+  readonly isRepeated?: boolean
 }
 
 const CONTINUING = 'Operation continuing in background.'
@@ -40,7 +42,7 @@ type Change = Pick<ChangeJson, 'ID' | 'Name' | 'Action'>
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
   changes: readonly Change[],
-  { isQuiet, timeoutMs, isRollback, signal, isOverruled }: Options,
+  { isQuiet, timeoutMs, isRollback, signal, isOverruled, isRepeated }: Options,
 ): Promise<{ readonly isInterrupted: boolean }> {
   const ended = new AbortController()
   signal?.addEventListener('abort', () => ended.abort('overruled'))
@@ -52,6 +54,7 @@ export async function waitForStack(
   const canaries = new Set<string>()
   const undecided = new Set<string>()
   const failed = new Set<string>()
+  let isStuck = false
   const show = (name: string, line: string): void => {
     lines.set(name, `${name}: ${line}`)
     display(new Map([...lines].filter(([, text]) => text !== '')))
@@ -65,7 +68,7 @@ export async function waitForStack(
       id: change.ID,
       ref: name,
       signal: ended.signal,
-      first: change.Action === 'none' ? unchangedWatch : newWatch,
+      first: change.Action === 'none' || isRepeated ? unchangedWatch : newWatch,
       show: (progress: ReadonlyMap<string, string>, hasConverged: boolean) =>
         show(name, summaryOf(progress, hasConverged)),
       isOver: (service: Json) => {
@@ -90,6 +93,7 @@ export async function waitForStack(
       const written = isBlocked ? [] : await readLastLines(client, wait.id)
       failures.push(messageOf(error), ...written.map((line) => `  ${name} | ${line}`))
       failed.add(name)
+      isStuck ||= isStuckError(error)
       show(name, 'failed')
     }
   }
@@ -101,7 +105,8 @@ export async function waitForStack(
     release()
   }
   for (const name of isQuiet ? [] : canaries) world.print(formatNextSteps(name))
-  if (failures.length > 0) throw new SwarmError('failed-precondition', failures.join('\n'))
+  if (failures.length > 0)
+    throw new SwarmError('failed-precondition', failures.join('\n'), { facts: { isStuck } })
   const isInterrupted = ended.signal.reason === 'interrupt'
   if (isInterrupted) world.print(CONTINUING)
   return { isInterrupted }
