@@ -66,7 +66,7 @@ function remove(operator: Operator, host: Host, name: string, isMeant: boolean):
   if (!host.isUp || !host.reaches(swarm.group.leader) || !view.nodes.get(host.nodeId))
     throw refusal('the managers cannot be asked')
   const isHome = volumes.homes.some((home) => home.name === name)
-  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name, true) : undefined
+  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name) : undefined
   const isPerNode = [...view.volumes.by('name', name)].some(({ settings }) => settings?.perNode)
   const finish = (): void => {
     swarm.trace(`${host.name} removes ${name}`)
