@@ -281,7 +281,7 @@ test('new bounds apply at once, and a verdict from before them has no effect', (
 })
 
 test.each([
-  ['shared', 0],
+  ['shared', 1],
   ['own-{{.Task.Slot}}', 4],
 ])(
   'of the volumes named %s, %i have a home after the service has grown from 1',

@@ -9,7 +9,7 @@ function find(route: string, stored: number, ageMs: number): ReturnType<typeof f
   const approvedHosts = ['c0.example', 'new1.example', 'new2.example']
   const store = storeWith({
     services: [routedService('app', route)],
-    nodes: [node({ description: { router: { approvedHosts } } })],
+    nodes: [node({ description: { router: { error: '', approvedHosts } } })],
   })
   const objects = Array.from({ length: stored }, (_, at) => issuedCertificate(`c${at}.example`, 1))
   applyTo(
