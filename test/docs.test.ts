@@ -103,5 +103,5 @@ test('the first commands of the README are those of the first hour, which tests 
       .split('\n')
       .filter((line) => commands.includes(line)),
   ).toEqual(commands)
-  expect(read('docs/machines.md')).toContain(`\n${commands[1]?.split(' --production')[0]}\n`)
+  expect(read('docs/machines.md')).toContain(`\n${commands[1]?.split(' --backup-to')[0]}\n`)
 })
