@@ -8,7 +8,6 @@ import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
 import { StackSwarm } from './stack-swarm.ts'
 
 type Options = {
-  readonly statedVersion?: number
   readonly roomBytes?: number
   readonly hostMemoryBytes?: number
 }
@@ -31,17 +30,10 @@ export async function startProduction(options: Options = {}): Promise<StackSwarm
     ])
   }
   await swarm.cli.run('network', 'create', '--ingress', '--driver', 'overlay', 'ingress')
-  stateProduction(swarm)
-  return swarm
-}
-
-export function stateProduction(swarm: StackSwarm, _version?: number): void {
   const [known] = swarm.view().clusters.list()
-  const object = cluster({
-    ...known,
-    production: { ...emptyProduction, isOn: true },
-  })
+  const object = cluster({ ...known, production: { ...emptyProduction, isOn: true } })
   swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  return swarm
 }
 
 /** `words` are the flags and the name of the stack. It does not wait for tasks. */

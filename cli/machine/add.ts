@@ -5,7 +5,7 @@
  */
 
 import { defined } from '../../lib/assert.ts'
-import { flagAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
+import { flagAt, numberAt, objectAt } from '../../lib/json/json.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { findKeySource } from '../backup/keys.ts'
 import { askForBackups, checkNewSwarm } from '../backup/new-swarm.ts'
@@ -17,13 +17,13 @@ import { Prompt, withPromptOnStderr } from '../prompt.ts'
 import { parseLabels } from '../service/label.ts'
 import { parseSshAddress } from '../ssh/address.ts'
 import { usageError } from '../usage-error.ts'
-import { findOwnNode, judgeHosts } from './checks.ts'
+import { judgeHosts } from './checks.ts'
 import { formSwarm, isEncrypting, reportEncryption } from './form-swarm.ts'
 import { printMachines } from './list.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { listPorts } from './port-checks.ts'
-import { examine, forAll, type NewHost, prepareHosts, refuse, withAddresses } from './prepare.ts'
+import { examine, forAll, type NewHost, prepareHosts, refuse } from './prepare.ts'
 import { checkSwarm, probeHosts } from './production.ts'
 import { Progress } from './progress.ts'
 import { readGivenReleases } from './release.ts'
@@ -77,20 +77,9 @@ export async function addMachines(given: Invocation): Promise<void> {
     const encrypts = (all: readonly NewHost[]): boolean =>
       login ? isEncrypting(swarm) : (choice ?? all.some(({ ip }) => isPublicAddress(ip)))
 
-    const manager = login && { login, nodeId: textAt(swarm, 'NodeID') }
-    const newcomers = await prepareHosts(
-      hosts
-        .filter(({ facts }) => findOwnNode(facts, nodes) === undefined)
-        .map((host) => withAddresses(host, network)),
-      {
-        world,
-        progress,
-        given: archives,
-        listPorts: (all) => listPorts(dataPathPort, encrypts(all)),
-        nodes,
-        manager,
-      },
-    )
+    const known = { swarm, nodes, manager: login }
+    const preparation = { ...known, world, progress, given: archives, network, encrypts }
+    const newcomers = await prepareHosts(hosts, preparation)
 
     if (backups) await probeHosts(backups, [...opened], progress)
 

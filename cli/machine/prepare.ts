@@ -6,7 +6,7 @@ import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { defined } from '../../lib/assert.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, textAt } from '../../lib/json/json.ts'
+import { type Json, numberAt, textAt } from '../../lib/json/json.ts'
 import type { World } from '../command.ts'
 import { type Architecture, type ArchiveOptions, buildArchive } from '../release/archive.ts'
 import { FIND_INSTALLED_NODE } from '../ssh/script.ts'
@@ -14,6 +14,7 @@ import {
   type Candidate,
   chooseAddress,
   findArchitecture,
+  findOwnNode,
   formatProblems,
   listMemoryWarnings,
   type Problem,
@@ -21,7 +22,7 @@ import {
 import { readFacts } from './facts.ts'
 import { forecastGaps } from './forecast.ts'
 import type { Login } from './login.ts'
-import { judgePaths, listPaths, type Peer } from './port-checks.ts'
+import { judgePaths, listPaths, listPorts, type Peer } from './port-checks.ts'
 import { findBlockedPaths, type Prober } from './port-probe.ts'
 import type { Progress } from './progress.ts'
 import { FIND_UPLOADED_NODE, install, type Release, removeUpload, upload } from './release.ts'
@@ -38,11 +39,14 @@ export type Preparation = {
   readonly progress: Progress
   /** The archives of `--archive`. Without any, the releases are built. */
   readonly given: ReadonlyMap<Architecture, Release>
-  /** Returns the ports that must be open if the hosts have these addresses. */
-  readonly listPorts: (hosts: readonly NewHost[]) => readonly string[]
-  /** The swarm that exists already: its nodes, and the login to one manager. */
+  /** The value of `--advertise-addr`. */
+  readonly network: string | undefined
+  /** Returns whether the swarm encrypts its networks if the hosts have these addresses. */
+  readonly encrypts: (hosts: readonly NewHost[]) => boolean
+  /** The swarm that exists already: its part of `/info`, its nodes, and the login to one manager. */
+  readonly swarm: Json
   readonly nodes: readonly Json[]
-  readonly manager: { readonly login: Login; readonly nodeId: string } | undefined
+  readonly manager: Login | undefined
 }
 
 export async function examine(login: Login, world: World, progress: Progress): Promise<Host> {
@@ -51,18 +55,21 @@ export async function examine(login: Login, world: World, progress: Progress): P
   return { name: login.name, login, facts, serverIp: login.user.serverIp, calledIp }
 }
 
-export function withAddresses(host: Host, network: string | undefined): NewHost {
+function withAddresses(host: Host, network: string | undefined): NewHost {
   const ip = defined(chooseAddress(host, network), 'it was checked')
   const outerIp = network === undefined && host.calledIp !== ip ? host.calledIp : undefined
   return { ...host, ip, outerIp }
 }
 
-/** Returns the hosts with the addresses at which they reach each other. */
+/** Returns the hosts that are no nodes yet, with the addresses at which they reach each other. */
 export async function prepareHosts(
-  hosts: readonly NewHost[],
+  all: readonly Host[],
   job: Preparation,
 ): Promise<readonly NewHost[]> {
-  const { progress } = job
+  const { progress, nodes, network } = job
+  const hosts = all
+    .filter(({ facts }) => findOwnNode(facts, nodes) === undefined)
+    .map((host) => withAddresses(host, network))
   for (const { name, facts } of hosts)
     for (const gap of [...forecastGaps(facts), ...listMemoryWarnings(facts)])
       progress.say(name, gap)
@@ -140,7 +147,7 @@ async function chooseAddresses(
 async function checkPorts(
   hosts: readonly NewHost[],
   uploaded: readonly NewHost[],
-  { progress, listPorts, nodes, manager }: Preparation,
+  { progress, encrypts, swarm, nodes, manager }: Preparation,
 ): Promise<readonly Problem[]> {
   const probers: Prober[] = hosts.map((host) => ({
     peer: {
@@ -162,13 +169,16 @@ async function checkPorts(
     const [, ip] = /^([\d.]+):2377$/.exec(textAt(node, 'ManagerStatus', 'Addr')) ?? []
     // The probe does not know the ports of a manager with its own settings.
     if (ip === undefined) continue
-    const canSend = textAt(node, 'ID') === manager?.nodeId
+    const canSend = manager !== undefined && textAt(node, 'ID') === textAt(swarm, 'NodeID')
     const name = textAt(node, 'Description', 'Hostname')
     const peer: Peer = { name, ip, isNew: false, canSend, firewall: '' }
     peers.push(peer)
-    if (canSend) probers.push({ peer, login: manager.login, findNode: FIND_INSTALLED_NODE })
+    if (canSend) probers.push({ peer, login: manager, findNode: FIND_INSTALLED_NODE })
   }
-  const paths = listPaths(peers, listPorts(hosts))
+  const paths = listPaths(
+    peers,
+    listPorts(numberAt(swarm, 'Cluster', 'DataPathPort'), encrypts(hosts)),
+  )
   if (paths.length === 0) return []
   for (const { name, ip } of hosts) progress.say(name, `testing the ports at ${ip}`)
   return judgePaths(await findBlockedPaths(probers, paths))

@@ -27,15 +27,7 @@ import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { findInfo } from './old-machines.ts'
 import { listPorts } from './port-checks.ts'
-import {
-  examine,
-  forAll,
-  type Host,
-  type NewHost,
-  prepareHosts,
-  refuse,
-  withAddresses,
-} from './prepare.ts'
+import { examine, forAll, type Host, type NewHost, prepareHosts, refuse } from './prepare.ts'
 import { Progress } from './progress.ts'
 import { readGivenReleases } from './release.ts'
 import { listNodes, newAsker } from './remote-daemon.ts'
@@ -89,19 +81,9 @@ export async function restoreMachines(given: Invocation): Promise<void> {
     // Only the backup tells whether the swarm encrypts its networks.
     const encrypts = (all: readonly NewHost[]): boolean =>
       begun ? isEncrypting(swarm) : all.some(({ ip }) => isPublicAddress(ip))
-    const newcomers = await prepareHosts(
-      hosts
-        .filter(({ facts }) => findOwnNode(facts, nodes) === undefined)
-        .map((host) => withAddresses(host, network)),
-      {
-        world,
-        progress,
-        given: archives,
-        listPorts: (all) => listPorts(dataPathPort, encrypts(all)),
-        nodes,
-        manager: begun && { login: manager, nodeId: textAt(swarm, 'NodeID') },
-      },
-    )
+    const known = { swarm, nodes, manager: begun?.login }
+    const preparation = { ...known, world, progress, given: archives, network, encrypts }
+    const newcomers = await prepareHosts(hosts, preparation)
 
     const ip = newcomers.find(({ login }) => login === manager)?.ip
     const request = { ...toRequest(recovery), Backup: backup, AdvertiseAddr: ip }
