@@ -14,7 +14,7 @@ import { cluster, node } from './build.ts'
 import { type CliResult, CliSwarm } from './cli-world.ts'
 
 type Files = Readonly<Record<string, string>>
-type Options = { readonly files?: Files; readonly clusterVersion?: number; readonly nodes?: number }
+type Options = { readonly files?: Files; readonly nodes?: number }
 
 export class StackSwarm {
   readonly cli: CliSwarm
@@ -26,9 +26,9 @@ export class StackSwarm {
 
   /** The nodes have the ids `node1`, `node2` and so on, and the hostnames `h1`, `h2` and so on. */
   static async start(options: Options = {}): Promise<StackSwarm> {
-    const { files = {}, clusterVersion = CLUSTER_VERSION, nodes = 3 } = options
+    const { files = {}, nodes = 3 } = options
     const backend = new TestBackend({
-      clusters: [cluster({ clusterVersion, spec: { waitsForVolumes: true } })],
+      clusters: [cluster({ spec: { waitsForVolumes: true } })],
       nodes: Array.from({ length: nodes }, (_, at) => newNode(`node${at + 1}`, [])),
     })
     const swarm = new StackSwarm(await CliSwarm.start(backend))
@@ -93,13 +93,6 @@ export class StackSwarm {
     assert(known !== undefined, 'the node exists', { nodeId })
     const object = { ...known, description: newNode(nodeId, names).description }
     this.cli.backend.commit([{ kind: 'update', table: 'nodes', object }])
-  }
-
-  upgrade(): void {
-    for (const known of this.view().clusters.list()) {
-      const object = { ...known, clusterVersion: CLUSTER_VERSION }
-      this.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
-    }
   }
 
   async close(): Promise<void> {

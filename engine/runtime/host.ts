@@ -134,8 +134,6 @@ export type HostFacts = {
   readonly cgroupParent: string
   /** The MTU of the network link with the default route, in bytes. */
   readonly mtu: number
-  /** Whether the managers have turned the shield on (`engine/network/shield.ts`). It changes too. */
-  readonly hasShield?: boolean
   /** As in `NodeDescription`. It is refreshed too. */
   readonly outdated?: readonly string[]
   /** Why an updated containerd cannot start, with the next step. It is refreshed too. */

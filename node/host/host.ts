@@ -149,7 +149,6 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     networkWarning: probe.networkWarning,
     outdated: [],
     containerdFault: '',
-    hasShield: network.shield.value !== undefined,
   }
   const host = new KeeperHost(options, facts, {
     network,
@@ -361,7 +360,6 @@ export class KeeperHost implements Host {
   #setShield(told: ToldShield): void {
     const { shield } = this.#network
     shield.set(told)
-    this.#changeFacts({ hasShield: shield.value !== undefined })
     try {
       shield.save()
     } catch (error) {
