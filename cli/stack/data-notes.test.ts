@@ -37,7 +37,9 @@ describe('a named volume', () => {
     expect((await swarm.deploy(fileOf(`volumes: [data:/d], ${on('h9')}`), '--plan')).err).toMatch(
       /^warning: volume shop_data lives on h2 and cannot move: the constraints of shop_db exclude h2/,
     )
-    for (const err of await planAndDeploy(fileOf(`volumes: [data:/d], ${on('h3')}`)))
+    // These nodes move no volume, so the managers would roll the update back.
+    const moved = on('h3', ', update_config: { failure_action: pause }')
+    for (const err of await planAndDeploy(fileOf(`volumes: [data:/d], ${moved}`)))
       expect(err).toMatch(
         /^note: volume shop_data will move from h2 to .*, because the constraints of shop_db exclude h2\n$/,
       )
@@ -202,6 +204,7 @@ describe('start-first', () => {
   })
 
   test.each([
+    [['--mount', 'src=w,dst=/data']],
     [['--mount', 'src=w,dst=/data,ro']],
     [['--mount', 'src=w,dst=/data', '--replicas', '2']],
     [['--mount', 'dst=/data']],
@@ -227,7 +230,7 @@ describe('start-first', () => {
 
     expect(await swarm.postAsDocker('/v1.50/services/create', spec)).toEqual({
       ID: expect.any(String),
-      Warnings: [expect.stringContaining('two tasks of db write to volume w and /srv/w')],
+      Warnings: [expect.stringContaining(WARNING)],
     })
   })
 })

@@ -190,7 +190,9 @@ describe('an external volume', () => {
     swarm.reportVolumes('node1', ['data'])
     await swarm.deploy(EXTERNAL)
 
-    const { code } = await swarm.cli.run('service', 'update', '-d', '--mount-rm', '/d', 'shop_db')
+    // These nodes never end the hook, so the managers would roll the update back.
+    const flags = ['-d', '--update-failure-action', 'pause', '--mount-rm', '/d']
+    const { code } = await swarm.cli.run('service', 'update', ...flags, 'shop_db')
     expect([code, swarm.getService('db').spec?.volumes]).toEqual([0, []])
   })
 })

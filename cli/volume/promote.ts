@@ -84,8 +84,6 @@ function describeLoss(volume: VolumeStatus, copy: StandbyJson | undefined): stri
   const age = formatSpan(copy?.Age ?? 0)
   const home = volume.Home?.Node ?? ''
   const more = copy?.IsFinal ? '' : `, and all that ${home} may write from now on`
-  const lost = copy?.IsBound
-    ? `It lacks at most ${formatBound(copy)} of writes${more}.`
-    : `It lacks all that ${home} has written since then.`
+  const lost = `It lacks at most ${formatBound(copy ?? {})} of writes${more}.`
   return `The copy of volume ${volume.Name} on ${copy?.Node ?? ''} is ${age} old. ${lost}`
 }

@@ -48,7 +48,7 @@ export function chooseBackup<T extends MarkedBackup>(
   return isLive ? describeLiveRefusal(`backup ${shorten(chosen)}`, name) : chosen
 }
 
-export function describeLiveRefusal(subject: string, name: string): string {
+function describeLiveRefusal(subject: string, name: string): string {
   return `${subject} holds files that were read while tasks could change them, so a database may be corrupt on them: get the dump with 'tsswarm volume restore ${name} --as ${name}_dump' and load it, or let tasks use the files with 'tsswarm volume restore ${name} --replace --allow-inconsistent'`
 }
 
