@@ -84,6 +84,8 @@ function describeLoss(volume: VolumeStatus, copy: StandbyJson | undefined): stri
   const age = formatSpan(copy?.Age ?? 0)
   const home = volume.Home?.Node ?? ''
   const more = copy?.IsFinal ? '' : `, and all that ${home} may write from now on`
-  const lost = `It lacks at most ${formatBound(copy ?? {})} of writes${more}.`
+  const lost = copy?.IsBound
+    ? `It lacks at most ${formatBound(copy)} of writes${more}.`
+    : `It lacks all that ${home} has written since then.`
   return `The copy of volume ${volume.Name} on ${copy?.Node ?? ''} is ${age} old. ${lost}`
 }
