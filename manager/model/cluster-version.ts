@@ -46,37 +46,3 @@ export function newTooOldError(): SwarmError {
       "run 'systemctl stop tsswarm' on it, and install the managers' release with its deploy/install.sh",
   )
 }
-
-/** The cluster version from which the managers store volumes. */
-export const VOLUMES_SINCE = 4
-/** The cluster version from which the managers store the histories of services and stacks. */
-export const HISTORY_SINCE = 4
-/** The cluster version from which services can have routes. */
-export const ROUTES_SINCE = 4
-/** The cluster version from which the managers know all copies of volumes, and bound each loss. */
-export const DATA_SAFETY_SINCE = 5
-
-/** Returns whether all managers can read the data that `version` introduced. */
-export function supportsVersion(_view: View, _version: number): boolean {
-  return true
-}
-
-/** The first version with networks of plugins. */
-export const NETWORK_PLUGINS_SINCE = 7
-/** The first version in which the routers also elect the holder of the floating address over UDP. */
-export const VRRP_RELAY_SINCE = 7
-/** The first version in which only builders decide what a tag means. */
-export const BUILDERS_SINCE = 5
-/** The first version with international hosts, `preflight`, `idempotent`, and the routers' later settings. */
-export const FRONT_DOOR_SINCE = 5
-/**
- * The first version in which networks change while they are in use, and waiting tasks hold no
- * address.
- */
-export const CHANGING_NETWORKS_SINCE = 5
-/** The first version with failing routes, heartbeats, and messages for Discord, Teams and Telegram. */
-export const FAILING_ROUTES_SINCE = 5
-/** The first version in which the managers judge deployments, and volumes are filled from folders. */
-export const SAFE_DEPLOYMENTS_SINCE = 6
-/** From this version on, a mirror stays complete through a switch of sides and through growth. */
-export const STEADY_LINKS_SINCE = 6

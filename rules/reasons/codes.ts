@@ -65,8 +65,6 @@ type Unfitness =
   | 'constraints'
   | 'network'
   | 'volume-plugin'
-  | 'version'
-  | 'closed-network'
   | 'encryption'
   | 'mtu'
   | 'platform'
