@@ -2,7 +2,7 @@
  * Tests how Docker's log driver options limit the retained output, and which options are refused.
  */
 import { expect, test } from 'vitest'
-import { findNewerFeature, LOG_LIMITS, parseLogDriver } from './log-driver.ts'
+import { LOG_LIMITS, parseLogDriver } from './log-driver.ts'
 
 const driver = (name: string, options: Readonly<Record<string, string>> = {}) => ({
   name,
@@ -85,11 +85,4 @@ test.each([
   [driver('', { 'max-file': '1e2' }), 'LogDriver.Options.max-file: "1e2" is not a number'],
 ])('%j is refused', (given, message) => {
   expect(() => parseLogDriver(given)).toThrow(message)
-})
-
-test('the oldest agents with log drivers support only file size and count options', () => {
-  expect(findNewerFeature(driver('local', { 'max-size': '1m', 'max-file': '3' }))).toBeUndefined()
-  expect(findNewerFeature(driver('json-file', { tag: 'x' }))).toBe('log option tag')
-  expect(findNewerFeature(driver('', { 'max-size': '10k' }))).toBe('log option max-size below 150k')
-  expect(findNewerFeature(driver('none'))).toBe('log driver none')
 })

@@ -57,9 +57,6 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ['loki', 'use fluentd or syslog with a Fluent Bit or Alloy that sends to Loki'],
   ['etwlogs', 'it is for Windows, use journald or syslog'],
 ])
-/** The log drivers that agents of older releases (cluster version 2) support. */
-const LEGACY_DRIVERS = ['', 'json-file', 'local']
-const LEGACY_OPTIONS = ['max-size', 'max-file']
 
 /**
  * The minimum `max-size` in bytes. A lower setting is raised to this value. The size may be split
@@ -115,18 +112,6 @@ export function isUnreadable(driver: LogDriver | undefined): boolean {
 
 export function isCompressed({ name, options }: LogDriver): boolean {
   return isTrue(options.get(isServerDriver(name) ? 'cache-compress' : 'compress') ?? 'false')
-}
-
-/**
- * Checks whether older agents (cluster version 2) support this log configuration. Returns undefined
- * if they do. Otherwise returns the unsupported part, as `log driver NAME` or `log option NAME`.
- */
-export function findNewerFeature({ name, options }: LogDriver): string | undefined {
-  if (!LEGACY_DRIVERS.includes(name)) return `log driver ${name}`
-  const option = [...options.keys()].find((key) => !LEGACY_OPTIONS.includes(key))
-  if (option !== undefined) return `log option ${option}`
-  const isSmall = readBytes(options.get('max-size') ?? '') < SIZE_MIN
-  return isSmall ? 'log option max-size below 150k' : undefined
 }
 
 function checkOptions(name: string, options: ReadonlyMap<string, string>, field: string): void {
