@@ -53,3 +53,11 @@ test.each([
 
   expect([code, asked.map((line) => line.split(' ')[0])]).toEqual([0, ['GET', 'DELETE', 'DELETE']])
 })
+
+test('a daemon that would ignore --atomic gets no such deployment', async () => {
+  expect(await runAt('stack deploy --atomic shop', '29.0.0+1-0-0.3f9c2a1b')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("run 'tsswarm upgrade' first, or deploy without --atomic"),
+    asked: [`GET /_ping ${CLIENT_VERSION}`],
+  })
+})

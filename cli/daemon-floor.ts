@@ -26,3 +26,12 @@ export function checkDaemon(host: string, { headers }: Pick<HttpReply, 'headers'
     `the daemon at ${host} is older than tsswarm 1.0.0, and this command cannot use it: install 1.0.0 on this computer, and run its 'tsswarm upgrade' first`,
   )
 }
+
+/** Throws unless the daemon states its version. That of 1.0.0 would ignore `--atomic`. */
+export function checkAtomic(headers: HttpReply['headers']): void {
+  if (!headers.has('tsswarm-version'))
+    throw new SwarmError(
+      'failed-precondition',
+      "this swarm's managers cannot carry out an atomic deployment yet: run 'tsswarm upgrade' first, or deploy without --atomic",
+    )
+}

@@ -1,3 +1,7 @@
+/**
+ * Derives the events of volumes that have a home (docs/events.md). Their type is `data`, because
+ * Docker's type `volume` is about the volumes of one node. Copies to standbys cause no event.
+ */
 import type { SwarmVolume, VolumeOperation, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { describeLoss } from '../shape/volumes/volume-copies.ts'
 import { type Attributes, listChanged, NO_FACTS, type SwarmEvent } from './event.ts'

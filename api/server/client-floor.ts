@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { refusal, SwarmError } from '../../lib/errors.ts'
-import { OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
+import { CLUSTER_VERSION, OLDEST_VERSION } from '../../manager/model/cluster-version.ts'
 
 const HEADER = 'tsswarm-version'
 const ADVICE = "install the swarm's release on this computer, which 'tsswarm version' names"
@@ -16,6 +16,13 @@ export function checkClient({ headers, url }: Pick<IncomingMessage, 'headers' | 
   const isTooOld = isNameless || Number(headers[HEADER]) < OLDEST_VERSION
   if (isTooOld && url !== '/version' && url !== '/_ping')
     throw refusal(`this tsswarm command is too old for the swarm: ${ADVICE}`, 'failed-precondition')
+}
+
+/** Returns the headers that tell the daemon's version to a client which has stated its own. */
+export function stateVersion({
+  headers,
+}: Pick<IncomingMessage, 'headers'>): Record<string, string> {
+  return HEADER in headers ? { [HEADER]: String(CLUSTER_VERSION) } : {}
 }
 
 /**

@@ -42,7 +42,7 @@ import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { FORMER_ROUTES } from '../routes/former-routes.ts'
 import { withNames } from '../swarm/named-ids.ts'
 import { SpecHistory } from '../swarm/spec-history.ts'
-import { adviseClient } from './client-floor.ts'
+import { adviseClient, stateVersion } from './client-floor.ts'
 import { drain } from './drain.ts'
 import { type Admission, Guard } from './guard.ts'
 import {
@@ -278,7 +278,7 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     return admission.run(async () => parseBody(bytes, type), true)
   })
   const admit = async (request: FastifyRequest, reply: FastifyReply, route?: Route) => {
-    reply.headers(api.headers)
+    reply.headers(api.headers).headers(stateVersion(request))
     admissions.set(request, await guard.admit(request.raw, reply.raw, route, paramsOf(request)))
   }
   app.addHook('onRequest', async (request, reply) => {

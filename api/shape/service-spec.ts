@@ -621,9 +621,9 @@ export function writeWithDefaults(
   spec: ServiceSpec,
   defaultOrder: UpdateOrder = 'stop-first',
 ): unknown {
-  const fill = (config: UpdateConfig | undefined): UpdateConfig =>
+  const fill = (config: UpdateConfig | undefined, order = defaultOrder): UpdateConfig =>
     config === undefined || config.order === 'unset'
-      ? { ...(config ?? DEFAULT_UPDATE), order: defaultOrder }
+      ? { ...(config ?? DEFAULT_UPDATE), order }
       : config
   const task = spec.task ?? emptyTaskSpec
   const condition = spec.schedule === undefined ? 'any' : 'none'
@@ -649,7 +649,10 @@ export function writeWithDefaults(
       (spec.update?.omitsAction ?? true)
         ? { ...fill(spec.update), failureAction: 'rollback', omitsAction: false }
         : fill(spec.update),
-    rollback: fill(spec.rollback),
+    rollback: fill(
+      spec.rollback,
+      spec.update?.order === 'stop-first' ? 'stop-first' : defaultOrder,
+    ),
     endpoint: spec.endpoint ?? emptyEndpointSpec,
   }
   return serviceSpec.write(filled)

@@ -24,8 +24,9 @@ import { checkRouteEdit, checkRoutes, withKeptTraefik } from './keep-routes.ts'
 import { newPartHider, withoutValues } from './plan-secrets.ts'
 import { defineTool, stackName, type Tool, type ToolCall } from './tool.ts'
 
-const WAIT_MAX = '15m'
-const Detach = about(flag, 'do not wait until the services run')
+/** The managers give a deployment ten minutes to start and three to answer, and its rollback too. */
+const WAIT_MAX = '30m'
+const Detach = about(flag, "do not wait for the managers' verdict")
 const FILE_RULES =
   'File is the whole text of the Compose file. It cannot build images or refer to other files, and its only variables are those that the stack stores.'
 /** The managers' refusal of a token for previews names a flag, which a tool does not have. */
@@ -50,7 +51,7 @@ export const PLAN_TOOL: Tool = defineTool({
 export const WRITE_TOOLS: readonly Tool[] = [
   defineTool({
     name: 'deploy',
-    description: `${OPERATIONS['POST /stacks/:name/file/deploy'].summary}, and waits until it runs. It removes no service. ${FILE_RULES}`,
+    description: `${OPERATIONS['POST /stacks/:name/file/deploy'].summary}, and waits for the managers' verdict. It removes no service. ${FILE_RULES}`,
     input: extend(Deployment, {}, { Detach }),
     run: async (call, input) => {
       const { send } = await planFile(call, input)
@@ -59,7 +60,7 @@ export const WRITE_TOOLS: readonly Tool[] = [
   }),
   defineTool({
     name: 'rollback',
-    description: `${OPERATIONS['POST /stacks/:name/rollback'].summary}, and waits until it runs. The data of volumes and the routes from RouteEdit stay as they are.`,
+    description: `${OPERATIONS['POST /stacks/:name/rollback'].summary}, and waits for the managers' verdict. The data of volumes and the routes from RouteEdit stay as they are.`,
     input: extend(OPERATIONS['POST /stacks/:name/rollback'].query, { name: stackName }, { Detach }),
     run: async (call, { Detach: isDetached, ...input }) => {
       const { client, secrets } = call

@@ -37,7 +37,9 @@ import {
 import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../rules/stack/original-files.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
+import { checkAtomic } from '../daemon-floor.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'
+import { readAllText } from '../read-all.ts'
 import { storeStackLogins } from '../registry/requests.ts'
 import { announceRoutes } from '../route/announce.ts'
 import { pinImage } from '../service/image-digest.ts'
@@ -94,6 +96,8 @@ export async function deployStack(
   // The project's own name is usually that of production.
   if (flags.isGiven('expires') && args[0] === undefined)
     throw usageError('--expires needs the name of the preview, such as shop-pr-42')
+  if (!isPlan && flags.has('atomic'))
+    await readAllText(given.client.stream('/_ping', { onBegin: checkAtomic }))
   const { request: asked, read } = await readProjectFlags(given, args[0])
   const request = { ...asked, isStack: args[0] !== undefined }
   const stack = args[0] ?? readProjectName(request, read)

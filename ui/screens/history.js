@@ -144,14 +144,22 @@ function showChanges(revision) {
 /** @param {Revision} revision */
 function describeVerification({ Verification }) {
   if (Verification === undefined || Verification.Reason === '') return []
-  const { State, Reason, Obstacle, Notes, RestoredRevision, Change } = Verification
+  const { State, Reason, Obstacle, Notes, RestoredRevision, Change, Rollback } = Verification
   if (State !== 'failed') return [`Not verified yet: ${Reason}`]
   const end = RestoredRevision
-    ? [`The managers rolled back to revision ${RestoredRevision}.`]
+    ? [describeRollback(RestoredRevision, Rollback)]
     : Obstacle === '' || Change
       ? []
       : [`The managers did not roll back, because ${Obstacle}.`]
   return [`${Change ? `The ${Change} has failed` : 'Failed'}: ${Reason}`, ...end, ...Notes]
+}
+
+/** @param {number} revision @param {NonNullable<Revision['Verification']>['Rollback']} verdict */
+function describeRollback(revision, verdict) {
+  if (verdict?.State === 'failed')
+    return `The rollback to revision ${revision} has failed too: ${verdict.Reason}`
+  const isOpen = verdict?.State === 'open' || verdict?.State === 'held'
+  return `The managers ${isOpen ? 'are rolling' : 'rolled'} back to revision ${revision}.`
 }
 
 /** @param {{ stack: string, revision: number, onClose: () => void }} props */

@@ -42,7 +42,10 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
       })
       setProgress({ input, plan: reply })
       if (step === 'plan') return
-      notify('running', `Deployed revision ${reply.Revision} of ${name}.`)
+      notify(
+        'running',
+        `Deploying revision ${reply.Revision} of ${name}. Its history shows the result.`,
+      )
       // A plan cannot know everything, such as a registry that did not answer a login.
       const seen = listWarnings(plan)
       for (const warning of listWarnings(reply))
