@@ -17,7 +17,7 @@ import {
 } from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { emptyMount, type ServiceSpec } from '../../proto/gen/specs.ts'
+import { emptyMount, emptyServiceDependency, type ServiceSpec } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { type Part, service } from '../../test/build.ts'
 import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
@@ -652,4 +652,38 @@ test('a restored swarm rolls back no change that its backup caught during the wa
   run(90)
 
   expect([read()?.state, readImages()['web']]).toEqual(['failed', 'new'])
+})
+
+test.each([
+  ['fails', 'failed', /service shop_job has failed: exit 1/],
+  ['takes a quarter of an hour', 'passed', /^$/],
+] as const)('a job that %s decides for the service that waits for it', (_, state, reason) => {
+  const job = { maxConcurrent: 1, totalCompletions: 1 }
+  const labels = new Map([[STACK_LABEL, 'shop']])
+  const dependencies = [
+    { ...emptyServiceDependency, service: 'shop_job', condition: 'completed' } as const,
+  ]
+  const services = [
+    {
+      annotations: { name: 'shop_app', labels },
+      task: { container: { image: 'new' } },
+      dependencies,
+    },
+    {
+      annotations: { name: 'shop_job', labels },
+      task: { container: { image: 'job' }, restart: { condition: 'none' } },
+      mode: { kind: 'replicatedJob', replicatedJob: job },
+    } as const,
+  ].map((spec) => defined(service({ spec }).spec, 'the spec'))
+  deploy({}, { request: { services } })
+  run(state === 'failed' ? 2 : 900)
+
+  const task = defined(
+    listRunning().find((each) => imageOf(each) === 'job'),
+    'the task',
+  )
+  shop.world.report(task.id, state === 'failed' ? state : 'complete', { error: 'exit 1' })
+  run(60)
+
+  expect(read()).toMatchObject({ state, reason: expect.stringMatching(reason) })
 })

@@ -60,9 +60,11 @@ export function judgeProgress(
       : judgeCurrent(at, service, run)
     return { ...found, reason: `service ${service.spec?.annotations?.name} ${text}`, service }
   })
-  const [worst] = (['failed', 'busy', 'held', 'starting'] as const).flatMap(
-    (kind) => findings.find((each) => each.kind === kind) ?? [],
-  )
+  // The update of a service pauses while it waits for a failed or a long job, which has the last word.
+  const causes = findings.filter(({ service }) => !isWaiting(service))
+  const worst =
+    findWorst(causes, ['failed', 'busy']) ??
+    findWorst(findings, ['failed', 'busy', 'held', 'starting'])
   if (worst === undefined) {
     const nextMs = run.startedClusterMs + SETTLE_MS
     return {
@@ -79,6 +81,13 @@ export function judgeProgress(
   const lateMs = Math.max(run.startedClusterMs, movedMs, data?.endedMs ?? 0) + START_MS
   const nextMs = Math.min(lateMs, ...findings.map((each) => each.nextMs ?? Infinity))
   return at.now >= lateMs ? { ...worst, kind: 'late' } : { ...worst, nextMs }
+}
+
+function findWorst(
+  all: readonly Progress[],
+  kinds: readonly Progress['kind'][],
+): Progress | undefined {
+  return kinds.flatMap((kind) => all.find((each) => each.kind === kind) ?? [])[0]
 }
 
 /** Returns whether an explicit failure action or a failed canary has rolled the service back. */
