@@ -106,14 +106,18 @@ describe('a volume whose home is lost', () => {
     expect(swarm.where('db')).toEqual(['new'])
   })
 
-  test('starts no task on files that were changing, and the forecast says so', () => {
+  test('has its node refuse files that were changing, and the forecast says so', () => {
     const swarm = withDatabase({ settings: { backup: backupTo({ command: ['dump'] }) } })
+    swarm.held.add('restore')
 
     const forecast = restore(swarm)
-    swarm.pass(HOUR_MS)
+    swarm.pass(6_000)
 
-    const text = expect.stringContaining('--allow-inconsistent')
-    expect([swarm.reasons('db'), forecast.volumes]).toMatchObject([[text], [{ text }]])
+    const terms = { allowsLive: false, assumesLive: true }
+    expect(swarm.orders('new').orders).toMatchObject([{ kind: 'restore', terms }])
+    expect(forecast.volumes).toMatchObject([
+      { text: expect.stringContaining('--allow-inconsistent') },
+    ])
   })
 
   test('is tried again with growing pauses, until the cause is gone', () => {
