@@ -85,7 +85,6 @@ test('the leader reports volumes', () => {
     'tsswarm_volume_users{} 0',
     'tsswarm_volume_used_bytes{} 300',
     'tsswarm_volume_capacity_bytes{} 1000',
-    'tsswarm_volume_data_left_behind{} 0',
     'tsswarm_volume_standbys{} 1',
     'tsswarm_volume_standbys_desired{} 2',
     'tsswarm_volume_standby_interval_seconds{} 60',

@@ -128,15 +128,6 @@ groups:
           summary: The node that holds volume {{ $labels.volume }} is down.
           description: Start that node, or run "tsswarm doctor" to see the alternatives.
 
-      - alert: TsswarmVolumeDataLeftBehind
-        expr: >-
-          max by (swarm_id, volume) (tsswarm_volume_data_left_behind) == 1
-        for: 1m
-        labels: { severity: critical }
-        annotations:
-          summary: The tasks of volume {{ $labels.volume }} were started on an empty or older copy.
-          description: Run "tsswarm doctor" to choose the right copy.
-
       - alert: TsswarmVolumeAlmostFull
         expr: >-
           max by (swarm_id, volume) (tsswarm_volume_used_bytes / tsswarm_volume_capacity_bytes) > 0.8

@@ -31,7 +31,6 @@ tests:
       - { series: 'tsswarm_volume_users{volume="db"}', values: 1x30 }
       - { series: 'tsswarm_volume_home_up{volume="unused"}', values: 0x30 }
       - { series: 'tsswarm_volume_users{volume="unused"}', values: 0x30 }
-      - { series: 'tsswarm_volume_data_left_behind{volume="db"}', values: 0x30 }
       - { series: 'tsswarm_volume_used_bytes{volume="db"}', values: 80x30 }
       - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x30 }
       - { series: 'tsswarm_volume_standbys{volume="db"}', values: 0x5 1x25 }
@@ -84,7 +83,6 @@ tests:
       - { series: 'tsswarm_route_certificate_expiring{host="a"}', values: 1x20 }
       - { series: 'tsswarm_volume_home_up{volume="db"}', values: 0x20 }
       - { series: 'tsswarm_volume_users{volume="db"}', values: 1x20 }
-      - { series: 'tsswarm_volume_data_left_behind{volume="db"}', values: 1x20 }
       - { series: 'tsswarm_volume_used_bytes{volume="db"}', values: 81x20 }
       - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x20 }
       - { series: 'tsswarm_volume_standbys{volume="db"}', values: 1x20 }
@@ -123,7 +121,6 @@ tests:
           - { labels: '{alertname="TsswarmRouteCertificateOrderFailed"}', value: 1 }
           - { labels: '{alertname="TsswarmRouteCertificateExpiresSoon"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeHomeDown"}', value: 1 }
-          - { labels: '{alertname="TsswarmVolumeDataLeftBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeAlmostFull"}', value: 1 }
           - { labels: '{alertname="TsswarmMirrorBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmStandbyMissing"}', value: 1 }
