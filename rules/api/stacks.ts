@@ -144,9 +144,14 @@ const DATA_OPTIONS = {
   AllowOutbound: about(flag, 'lets a preview with data reach the outside'),
 }
 
+const ECHOED = 'changes nothing, so that a client can send back what `GET /stacks/:name` returns'
+
 export type DeploymentBody = Infer<typeof DeploymentBody>
 export const DeploymentBody = some({
   ...OBJECTS,
+  Name: about(text, ECHOED),
+  Revision: about(integer, ECHOED),
+  Registries: about(list(LoginJson), ECHOED),
   Files,
   Prune: flag,
   LeaveVolumes,
