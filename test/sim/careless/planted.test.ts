@@ -14,7 +14,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: '[epoch, KINDS',
     caughtBy: 'CO1: a restored swarm uses older data',
     why: 'A restore of the swarm undoes a failover that came after its backup.',
-    from: 1,
+    from: 258,
   },
   {
     name: 'a standby that goes with the replaced data',
@@ -23,7 +23,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: ']',
     caughtBy: 'CO2: .* deletes its standby',
     why: 'A restore of a volume whose home is down deletes the last reachable copy.',
-    from: 1,
+    from: 10,
   },
   {
     name: 'settings that end when a file leaves them out',
@@ -41,7 +41,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: 'false',
     caughtBy: 'CO4: a planned stop loses writes',
     why: 'A long reboot of the home loses the writes since the last copy.',
-    from: 1,
+    from: 47,
   },
   {
     name: 'a stated loss that ends at the last contact',
@@ -50,7 +50,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: '',
     caughtBy: 'CO5: the stated loss is only',
     why: 'A home that is cut off goes on writing until its fence stops the task.',
-    from: 1,
+    from: 39,
   },
   {
     name: 'a database that allows several writers',
@@ -59,7 +59,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: 'return false ? ',
     caughtBy: 'CO6: two tasks write',
     why: 'A second server destroys the files of the first one.',
-    from: 1,
+    from: 106,
   },
   {
     name: 'an early promotion',

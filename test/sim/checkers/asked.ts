@@ -50,7 +50,7 @@ export class AskedChecker {
  * Returns the spec without the versions of its secrets and configs. Clients do not control these
  * versions: the cluster updates them when the data of a secret or config is replaced.
  */
-function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
+export function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
   const { container } = task
   if (container === undefined) return task
   const { secrets, configs } = container
@@ -62,7 +62,7 @@ function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
 }
 
 /** The managers keep the fence that a volume's `max-loss` needs, if a spec leaves it out. */
-function withKeptFence(asked: TaskSpec, given: TaskSpec): TaskSpec {
+export function withKeptFence(asked: TaskSpec, given: TaskSpec): TaskSpec {
   const stopAfterMs = given.disconnect?.stopAfterMs ?? 0
   const hasVolume = asked.container?.mounts.some(({ type }) => type === 'volume')
   if (!hasVolume || asked.disconnect?.stopAfterMs || stopAfterMs === 0) return asked
@@ -70,7 +70,7 @@ function withKeptFence(asked: TaskSpec, given: TaskSpec): TaskSpec {
 }
 
 /** Clients send no credentials, so these are the swarm's login. `logins.ts` checks it. */
-function withoutLogin(task: TaskSpec = emptyTaskSpec): TaskSpec {
+export function withoutLogin(task: TaskSpec = emptyTaskSpec): TaskSpec {
   return { ...task, container: task.container && { ...task.container, registryAuth: '' } }
 }
 

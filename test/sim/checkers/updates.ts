@@ -15,8 +15,9 @@ import { isEqual } from '../../../lib/equal.ts'
 import { isSameSpec } from '../../../manager/model/stacks.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task, UpdateStatus } from '../../../proto/gen/objects.ts'
-import { emptyUpdateConfig, type ServiceSpec, type UpdateConfig } from '../../../proto/gen/specs.ts'
+import { emptyTaskSpec, emptyUpdateConfig, type ServiceSpec, type UpdateConfig } from '../../../proto/gen/specs.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
+import { withKeptFence, withoutLogin, withoutVersions } from './asked.ts'
 import { isReady, satisfiesAll } from './places.ts'
 import { isUnplaced, isWaiting, slotOf } from './slots.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
@@ -114,14 +115,25 @@ function* checkVerdict(before: Service): Iterable<string> {
     yield `U4: service ${id} was rolled back, although it asks to keep a failed change`
 }
 
-/** A verdict may undo several unproven changes, but it keeps a scaling that came after them. */
+/**
+ * A verdict may undo several unproven changes, but it keeps a scaling that came after them. A spec
+ * from the history gets the present secrets, login and count of forced restarts.
+ */
 function* checkRestored(view: View, before: Service, after: Service): Iterable<string> {
   const { id, spec, previousSpec, history } = before
-  const isRestored = (former: ServiceSpec | undefined): boolean =>
-    [former?.mode, spec?.mode].some((mode) =>
-      isSpecKept(view, former && { ...former, mode }, after.spec),
+  const given = after.spec?.task ?? emptyTaskSpec
+  const isRestored = (former: ServiceSpec | undefined, isOlder: boolean): boolean => {
+    if (former?.task === undefined || after.spec === undefined) return false
+    const { forceUpdate = 0 } = (isOlder ? spec : former)?.task ?? {}
+    const [task, got] = [withKeptFence({ ...former.task, forceUpdate }, given), given].map((each) =>
+      isOlder ? withoutVersions(withoutLogin(each)) : each,
     )
-  if (![previousSpec, ...history.map((entry) => entry.spec)].some(isRestored))
+    const restored = { ...after.spec, task: got }
+    return [former.mode, spec?.mode].some((mode) =>
+      isSpecKept(view, { ...former, task, mode }, restored),
+    )
+  }
+  if (!isRestored(previousSpec, false) && !history.some((entry) => isRestored(entry.spec, true)))
     yield `U4: service ${id} was rolled back, but not to an earlier spec`
 }
 

@@ -108,6 +108,7 @@ describe('deployments', () => {
     const services = [specOf('shop_web', 'broken', { update: DEFAULT_UPDATE }), specOf('shop_db', 'b')]
     const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, keepsFailed: ['shop_web'] }
     world.write({ kind: 'stackDeploy', stackDeploy })
+    world.swarm.advance(250)
     const task = world.swarm.wantedOf(get('shop_web').id).find(({ specVersion }) => specVersion > 1)
     world.swarm.report(task?.id ?? '', 'rejected', { error: 'no such image' })
     world.run(ms)
