@@ -237,7 +237,7 @@ export function decodeRequest(fields: Fields): KeeperRequest {
     case 'hello':
       return { kind, protocol: fields.integer('protocol') }
     case 'probe':
-      return { kind, isNew: fields.flag('isNew') }
+      return { kind, isNew: fields.has('isNew') && fields.flag('isNew') }
     case 'containerd':
     case 'list-ports':
     case 'list-processes':

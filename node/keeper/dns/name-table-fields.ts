@@ -28,8 +28,9 @@ function readAsker(fields: Fields): DnsClient {
   return {
     address: fields.text('address'),
     networkIds: fields.texts('networkIds'),
-    serviceId: fields.text('serviceId'),
-    stack: fields.text('stack'),
+    // `serviceId` and `stack` are optional, because name tables saved by older versions lack them.
+    serviceId: fields.has('serviceId') ? fields.text('serviceId') : '',
+    stack: fields.has('stack') ? fields.text('stack') : '',
     isInternal: fields.flag('isInternal'),
     nameServers: fields.texts('nameServers'),
     ...(fields.has('links') ? { links: fields.texts('links') } : {}),
@@ -59,7 +60,7 @@ function readService(fields: Fields): ServiceNames {
   return {
     id: fields.text('id'),
     names: fields.texts('names'),
-    stack: fields.text('stack'),
+    stack: fields.has('stack') ? fields.text('stack') : '',
     virtualIps: fields.texts('virtualIps'),
     ports: fields.objects('ports', readPort),
   }
@@ -79,6 +80,6 @@ function readTask(fields: Fields): TaskNames {
     serviceId: fields.text('serviceId'),
     addresses: fields.texts('addresses'),
     isServing: fields.flag('isServing'),
-    isStarted: fields.flag('isStarted'),
+    isStarted: fields.flag(fields.has('isStarted') ? 'isStarted' : 'isServing'),
   }
 }
