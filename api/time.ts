@@ -58,3 +58,8 @@ function parseRfc(text: string): number {
 export function setTimer(onTime: () => void, delayMs: number): NodeJS.Timeout | undefined {
   return delayMs < 2 ** 31 ? setTimeout(onTime, Math.max(0, delayMs)) : undefined
 }
+
+/** Formats a time for JSON. An unset time has no value, so that its field is left out. */
+export function formatSetTime(wallMs: number | undefined): string | undefined {
+  return wallMs ? new Date(wallMs).toISOString() : undefined
+}

@@ -6,8 +6,6 @@
  * The oldest events are discarded to limit memory usage. There are no per-client queues, so a slow
  * client may miss events. It is then told about the gap.
  */
-import { assert } from '../../lib/assert.ts'
-import { Deque } from '../../lib/deque.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Delivery } from '../../manager/store/watch.ts'
 import type { Backend } from '../backend.ts'
@@ -58,7 +56,8 @@ export class EventLog {
   readonly #stop: () => void
   readonly #translator = new EventTranslator()
   readonly #bytesMax: number
-  readonly #events: Deque<StoredEvent>
+  /** The events in memory, by their sequence numbers. */
+  readonly #events = new Map<number, StoredEvent>()
   #bytes = 0
   /**
    * The sequence number of the oldest event in memory. Events are numbered from 0. When this
@@ -71,7 +70,6 @@ export class EventLog {
 
   constructor(backend: Pick<Backend, 'watch'>, bytesMax: number = EVENT_BYTES_MAX) {
     this.#bytesMax = bytesMax
-    this.#events = new Deque(Math.ceil(bytesMax / EVENT_BASE_BYTES) + 1)
     this.#stop = backend.watch((deliveries, view) => this.#follow(deliveries, view))
   }
 
@@ -84,7 +82,7 @@ export class EventLog {
 
   /** The ID of the latest event. All future events have higher IDs. */
   get last(): EventId {
-    const last = this.#events.at(-1)?.eventId
+    const last = this.#events.get(this.end - 1)?.eventId
     return last ? { ...last, position: last.position + IDS_PER_CHANGE - 1 } : this.#missing
   }
 
@@ -113,8 +111,8 @@ export class EventLog {
   read(from: number, countMax: number): Read {
     const begin = Math.max(from, this.#first)
     const events: LoggedEvent[] = []
-    for (let at = begin - this.#first; events.length < countMax; at++) {
-      const kept = this.#events.at(at)
+    for (let at = begin; events.length < countMax; at++) {
+      const kept = this.#events.get(at)
       if (kept === undefined) break
       events.push(kept.read())
     }
@@ -158,11 +156,11 @@ export class EventLog {
 
   #keep(event: StoredEvent): void {
     this.#bytes += event.bytes
-    const isKept = this.#events.push(event)
-    assert(isKept, 'as many events fit as there may be bytes of them')
+    this.#events.set(this.end, event)
     while (this.#bytes > this.#bytesMax) {
-      const gone = this.#events.shift()
+      const gone = this.#events.get(this.#first)
       if (gone === undefined) return
+      this.#events.delete(this.#first)
       this.#bytes -= gone.bytes
       this.#missing = gone.eventId
       this.#first++

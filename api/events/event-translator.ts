@@ -29,9 +29,11 @@ import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
 import { listVolumeEvents } from './volume-events.ts'
 
 /** An object before and after a change, and the kind of change: create, update or remove. */
-type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
-  readonly was: T | undefined
-  readonly is: T | undefined
+type Step<T> = {
+  readonly kind: SwarmEvent['action']
+  readonly id: string
+  readonly before: T | undefined
+  readonly after: T | undefined
 }
 
 type HasSpec = {
@@ -127,17 +129,17 @@ export class EventTranslator {
   ): SwarmEvent | CompactTaskEvent | undefined {
     switch (event.table) {
       case 'services':
-        return toServiceEvent(stepOf(event))
+        return toServiceEvent(event)
       case 'nodes':
         if (event.after === undefined) this.#hostnames.delete(event.id)
         else this.#hostnames.set(event.id, nameOfNode(event.after))
-        return toEvent(NODES, stepOf(event))
+        return toEvent(NODES, event)
       case 'secrets':
-        return this.#toVersionEvent(SECRETS, stepOf(event))
+        return this.#toVersionEvent(SECRETS, event)
       case 'configs':
-        return this.#toVersionEvent(CONFIGS, stepOf(event))
+        return this.#toVersionEvent(CONFIGS, event)
       case 'networks':
-        return toEvent(NETWORKS, stepOf(event))
+        return toEvent(NETWORKS, event)
       case 'tasks':
         return this.#tasks.note(event.kind, event.before, event.after)
       case 'logins':
@@ -164,42 +166,33 @@ export class EventTranslator {
     telling: EventDescriptor<T>,
     step: Step<T>,
   ): SwarmEvent | undefined {
-    const key = keyOf(telling.type, step.is ?? step.was)
-    const before = keyOf(telling.type, step.was)
+    const key = keyOf(telling.type, step.after ?? step.before)
+    const before = keyOf(telling.type, step.before)
     // `#newest` maps each name to an ID. If this ID now has a different name, drop the old name's
     // entry.
     if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
     const newest = this.#newest.get(key)
-    if (step.is !== undefined) this.#newest.set(key, step.id)
+    if (step.after !== undefined) this.#newest.set(key, step.id)
     else if (newest === step.id) this.#newest.delete(key)
     else return undefined
     const event = toEvent(telling, step)
-    if (step.action !== 'create' || newest === undefined) return event
+    if (step.kind !== 'create' || newest === undefined) return event
     const attributes = { ...event?.attributes, 'id.old': newest, 'id.new': step.id }
     return event && { ...event, action: 'update', attributes }
   }
 }
 
-function stepOf<T>(event: {
-  readonly kind: SwarmEvent['action']
-  readonly id: string
-  readonly before: T | undefined
-  readonly after: T | undefined
-}): Step<T> {
-  return { action: event.kind, id: event.id, was: event.before, is: event.after }
-}
-
 /** An event about a decision of autoscaling has the decision's figures. */
 function toServiceEvent(step: Step<Service>): SwarmEvent | undefined {
   const event = toEvent(SERVICES, step)
-  const [was, is] = [step.was, step.is].map((service) => service?.autoscaling?.decisions[0])
+  const [was, is] = [step.before, step.after].map((service) => service?.autoscaling?.decisions[0])
   if (event === undefined || is === undefined || isEqual(was, is)) return event
   return { ...event, attributes: { ...event.attributes, reason: describeDecision(is) } }
 }
 
 function toEvent<T extends HasSpec>(
   { type, name, facts }: EventDescriptor<T>,
-  { action, id, was, is }: Step<T>,
+  { kind: action, id, before: was, after: is }: Step<T>,
 ): SwarmEvent | undefined {
   const object = is ?? was
   const changed = was && is ? listChanged(facts(was), facts(is)) : NO_FACTS

@@ -9,7 +9,7 @@ import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { emptyStandaloneContainer } from '../../proto/gen/standalone.ts'
 import { WALL_MS } from '../../test/backend.ts'
 import { expectEngineEvent } from '../../test/engine-checks.ts'
-import { formatLocalEvent, isLocalWanted, LocalEvents } from './local-events.ts'
+import { formatEvent, isLocalWanted, LocalEvents } from './local-events.ts'
 
 const KEPT = 256
 const labels = new Map([['team', 'a']])
@@ -40,7 +40,7 @@ test('an event has the members that Docker and docker-compose read', () => {
     { action: 'die', attributes: { exitCode: '3' } },
     { action: 'connect', attributes },
   ]).read(0)
-  const [died, connected] = all.map((event) => JSON.parse(formatLocalEvent(event)))
+  const [died, connected] = all.map((event) => JSON.parse(formatEvent(event)))
 
   expect(died).toEqual({
     status: 'die',

@@ -88,7 +88,11 @@ export function isLocalWanted(filters: Filters, event: LocalEvent): boolean {
  * Returns an event as JSON text. Container events also get the legacy fields `status`, `id` and
  * `from`, because docker-compose version 1 needs them.
  */
-export function formatLocalEvent(event: LocalEvent): string {
+export function formatEvent(
+  event: Omit<LocalEvent, 'type'> & { readonly type: string },
+  scope: 'local' | 'swarm' = 'local',
+  eventId?: string,
+): string {
   const { type, action, id, attributes, wallMs } = event
   const old = type === 'container' ? { status: action, id, from: attributes['image'] ?? '' } : {}
   const message = {
@@ -96,9 +100,10 @@ export function formatLocalEvent(event: LocalEvent): string {
     Type: type,
     Action: action,
     Actor: { ID: id, Attributes: attributes },
-    scope: 'local',
+    scope,
     time: Math.floor(wallMs / 1_000),
     timeNano: wallMs * 1e6,
+    EventID: eventId,
   }
   return `${JSON.stringify(message)}\n`
 }

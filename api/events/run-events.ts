@@ -2,6 +2,7 @@
 import { getScheduleStatus } from '../../manager/model/schedules/runs.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { JobRun } from '../../proto/gen/schedules.ts'
+import { formatSetTime } from '../time.ts'
 import { NO_LABELS, type SwarmEvent } from './event.ts'
 
 /** Returns the events for one change of a service, oldest first. */
@@ -19,8 +20,8 @@ export function listRunEvents(
         name,
         run: run.number === 0 ? '' : String(run.number),
         cause: run.scheduledWallMs === 0 ? 'request' : 'schedule',
-        scheduled: formatTime(run.scheduledWallMs),
-        until: formatTime(run.lastScheduledWallMs),
+        scheduled: formatSetTime(run.scheduledWallMs) ?? '',
+        until: formatSetTime(run.lastScheduledWallMs) ?? '',
         message: action === 'run: started' ? '' : run.reason,
       }
       const attributes = Object.fromEntries(Object.entries(facts).filter(([, text]) => text))
@@ -41,8 +42,4 @@ function listActions(old: JobRun | undefined, run: JobRun): readonly SwarmEvent[
     ...(old === undefined ? (['run: started'] as const) : []),
     ...(result === 'running' || result === old?.result ? [] : ([`run: ${result}`] as const)),
   ]
-}
-
-function formatTime(ms: number): string {
-  return ms === 0 ? '' : new Date(ms).toISOString()
 }

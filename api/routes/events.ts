@@ -10,17 +10,16 @@
  * selects their type. Filters for object types that a swarm lacks are accepted but match nothing.
  */
 
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
 import type { Attributes } from '../events/event.ts'
 import { NO_LABELS } from '../events/event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../events/event-log.ts'
-import { formatLocalEvent, isLocalWanted } from '../events/local-events.ts'
+import { formatEvent, isLocalWanted } from '../events/local-events.ts'
 import { chooseStreamType, encodeRecords } from '../events/stream-format.ts'
 import { type Filters, getFilters, passes, passesLabels } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Answer, Api, Route } from '../route.ts'
-import type { JsonObject } from '../shape/shape.ts'
 import { parseTime, setTimer } from '../time.ts'
 
 const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container', 'volume'] as const
@@ -83,8 +82,7 @@ async function listEvents(api: Api, ask: ApiRequest): Promise<Answer> {
   const sinceMs = after === undefined ? parseTime(since, 'since') : undefined
   const untilMs = parseTime(ask.query.get('until') ?? '', 'until')
   if (sinceMs !== undefined && untilMs !== undefined && sinceMs > untilMs)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
   // This read throws on a worker, which is intended. A worker gets no swarm events, so a client
@@ -135,7 +133,7 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
       const read = log.read(next, CHUNK_EVENTS_MAX)
       next = read.next
       if (read.gap !== undefined) {
-        yield encodeRecords([formatEvent(newGap(api, read.gap, after))], contentType)
+        yield encodeRecords([formatSwarmEvent(newGap(api, read.gap, after))], contentType)
         after = read.gap
       }
       const lines = read.events.flatMap((event, at) => {
@@ -146,7 +144,7 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
         return listClientEvents(event)
           .filter((told) => after === undefined || compareEventIds(told.eventId, after) > 0)
           .filter((told) => matches(wanted.filters, told))
-          .map(formatEvent)
+          .map(formatSwarmEvent)
       })
       if (lines.length > 0) yield encodeRecords(lines, contentType)
       const local = api.localEvents.read(nextLocal)
@@ -159,7 +157,8 @@ async function* streamEvents(api: Api, wanted: EventQuery): AsyncGenerator<Uint8
           may(wanted.caller, `${event.type}:read`) &&
           isLocalWanted(wanted.filters, event),
       )
-      if (shown.length > 0) yield encodeRecords(shown.map(formatLocalEvent), contentType)
+      const localLines = shown.map((event) => formatEvent(event))
+      if (localLines.length > 0) yield encodeRecords(localLines, contentType)
       if (read.events.length > 0 || local.length > 0) continue
       // End the stream if this node is no longer a manager, because it gets no more swarm events.
       if (isOver || (wasManager && !backend.local().isManager)) return
@@ -267,19 +266,8 @@ function scopeOf(type: string): 'local' | 'swarm' {
   return type === 'container' ? 'local' : 'swarm'
 }
 
-function formatEvent({ type, action, id, attributes, eventId, wallMs }: ClientEvent): string {
-  const message: JsonObject = {
-    // Legacy fields from early versions of Docker's API. Many clients still read them.
-    ...(type === 'container' ? { status: action, id, from: attributes['image'] ?? '' } : {}),
-    Type: type,
-    Action: action,
-    Actor: { ID: id, Attributes: attributes },
-    scope: scopeOf(type),
-    time: Math.floor(wallMs / 1_000),
-    timeNano: wallMs * 1e6,
-    EventID: formatEventId(eventId),
-  }
-  return `${JSON.stringify(message)}\n`
+function formatSwarmEvent(event: ClientEvent): string {
+  return formatEvent(event, scopeOf(event.type), formatEventId(event.eventId))
 }
 
 /**
