@@ -28,13 +28,7 @@ export function compileLinear(text: string): LinearRegExp {
     const expression = new RegExp(pattern, 'l')
     return { test: (tried) => expression.test(ignoresCase ? tried.toLowerCase() : tried) }
   } catch (cause) {
-    const reason = messageOf(cause)
-    throw new SwarmError(
-      'invalid-argument',
-      `"${text}" is not a valid regular expression: ${reason}`,
-      {
-        cause,
-      },
-    )
+    const message = `"${text}" is not a valid regular expression: ${messageOf(cause)}`
+    throw new SwarmError('invalid-argument', message, { cause })
   }
 }

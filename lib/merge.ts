@@ -14,7 +14,7 @@ export type KeyOf = (member: string) => ((item: unknown) => string) | undefined
 
 export type Merged<T> = { readonly value: T } | { readonly conflict: string }
 
-type Sides = { readonly base: unknown; readonly mine: unknown; readonly theirs: unknown }
+type Sides<T = unknown, Base = T> = { readonly base: Base; readonly mine: T; readonly theirs: T }
 
 class Conflict extends Error {}
 
@@ -22,10 +22,7 @@ class Conflict extends Error {}
  * Returns `base` with the changes of both `mine` and `theirs`. On a conflict, it returns the path
  * of the conflicting value instead.
  */
-export function merge<T>(
-  sides: { readonly base: T; readonly mine: T; readonly theirs: T },
-  keyOf: KeyOf,
-): Merged<T> {
+export function merge<T>(sides: Sides<T>, keyOf: KeyOf): Merged<T> {
   try {
     // The cast is safe, because each value in the result comes from the same path in `base`, `mine`
     // or `theirs`.
@@ -58,11 +55,7 @@ function mergeValue({ base, mine, theirs }: Sides, path: string, keyOf: KeyOf): 
  * first, in their original order, followed by the remaining keys of `mine`.
  */
 function mergeMaps(
-  sides: {
-    readonly base: ReadonlyMap<string, unknown>
-    readonly mine: ReadonlyMap<string, unknown>
-    readonly theirs: ReadonlyMap<string, unknown>
-  },
+  sides: Sides<ReadonlyMap<string, unknown>>,
   path: string,
   keyOf: KeyOf,
 ): ReadonlyMap<string, unknown> {
@@ -86,15 +79,7 @@ type PlainObject = Readonly<Record<string, unknown>>
  * one side is kept and is not a conflict.
  */
 function mergeRecords(
-  {
-    base,
-    mine,
-    theirs,
-  }: {
-    readonly base: PlainObject | undefined
-    readonly mine: PlainObject
-    readonly theirs: PlainObject
-  },
+  { base, mine, theirs }: Sides<PlainObject, PlainObject | undefined>,
   path: string,
   keyOf: KeyOf,
 ): PlainObject {

@@ -3,6 +3,8 @@
  * are resolved against /run/secrets for secrets, and against / for configs. Managers use this to
  * refuse duplicate paths, and agents use it to create the files.
  */
+
+import { cleanPath } from '../lib/compose/host-path.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { FileReference } from '../proto/gen/specs.ts'
 
@@ -15,11 +17,7 @@ const FOLDERS: Readonly<Record<FileKind, string>> = { secret: '/run/secrets', co
  * container's root.
  */
 export function locateFile(kind: FileKind, { target }: Pick<FileReference, 'target'>): string {
-  const parts: string[] = []
-  for (const part of (target.startsWith('/') ? target : `${FOLDERS[kind]}/${target}`).split('/'))
-    if (part === '..') parts.pop()
-    else if (part !== '' && part !== '.') parts.push(part)
-  return `/${parts.join('/')}`
+  return cleanPath(target.startsWith('/') ? target : `${FOLDERS[kind]}/${target}`)
 }
 
 /** Returns all secrets and configs that the task's container uses. */

@@ -5,7 +5,7 @@
  */
 
 import { SHORT_ID_LENGTH } from '../lib/docker/short-id.ts'
-import { refusal, SwarmError, withErrorContext } from '../lib/errors.ts'
+import { refusal, withErrorContext } from '../lib/errors.ts'
 import { type Matcher, newLinearMatcher, PatternBudget } from '../lib/pattern-budget.ts'
 import { compileTemplate, type TemplateObject } from '../lib/template/template.ts'
 import { WORK_MAX } from './task-template.ts'
@@ -45,17 +45,9 @@ const SAMPLE_ORIGIN: LogOrigin = {
  * `invalid-argument` SwarmError for a value that would fail on every node.
  */
 export function checkAttributes(options: Options, field: string): void {
-  const check = (option: string, work: (text: string) => unknown): void => {
-    try {
-      work(options.get(option) ?? '')
-    } catch (cause) {
-      if (!(cause instanceof SwarmError)) throw cause
-      throw new SwarmError('invalid-argument', `${field}.${option}: ${cause.message}`, { cause })
-    }
-  }
-  check('tag', () => formatTag(options, SAMPLE_ORIGIN, ''))
-  check('labels-regex', compilePattern)
-  check('env-regex', compilePattern)
+  withErrorContext(`${field}.tag`, () => formatTag(options, SAMPLE_ORIGIN, ''))
+  for (const option of ['labels-regex', 'env-regex'])
+    withErrorContext(`${field}.${option}`, () => compilePattern(options.get(option) ?? ''))
 }
 
 function compilePattern(pattern: string): Matcher {

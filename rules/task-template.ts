@@ -5,7 +5,7 @@
  * Managers validate them when a service is created or updated, and agents expand them for each
  * task.
  */
-import { SwarmError } from '../lib/errors.ts'
+import { refusal, SwarmError } from '../lib/errors.ts'
 import {
   compileTemplate,
   formatValue,
@@ -66,13 +66,8 @@ export function expandContainer(
       if (!(cause instanceof SwarmError)) throw cause
       // The error says which field of the container spec is invalid. It omits the field's value,
       // because an environment variable may contain a password.
-      throw new SwarmError(
-        'invalid-argument',
-        `ContainerSpec.${field}: ${cause.message}${ESCAPE_HINT}`,
-        {
-          cause,
-        },
-      )
+      const message = `ContainerSpec.${field}: ${cause.message}${ESCAPE_HINT}`
+      throw new SwarmError('invalid-argument', message, { cause })
     }
   }
   const expandValues = (
@@ -82,10 +77,7 @@ export function expandContainer(
     new Map([...values].map(([key, value]) => [key, expand(field, value)]))
   const hostname = expand('Hostname', container.hostname)
   if (hostname !== '' && !HOSTNAME.test(hostname))
-    throw new SwarmError(
-      'invalid-argument',
-      `ContainerSpec.Hostname: "${hostname}" is not a valid host name`,
-    )
+    throw refusal(`ContainerSpec.Hostname: "${hostname}" is not a valid host name`)
   return {
     ...container,
     hostname,
@@ -154,8 +146,7 @@ export function newContentsExpander(
     // Parsing is work too, even if the template then does nothing.
     account.left -= CHARACTER_COST * text.length + ACTION_COST * (text.split('{{').length - 1)
     if (account.left < 0)
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         'the templates of the task take too much time or memory: use fewer or smaller templates',
       )
     return compileTemplate(text, options)(context)

@@ -4,7 +4,7 @@
  * volume is a plain directory on its node. Managers validate the options when a service is created
  * or updated, and nodes validate them when they create a volume.
  */
-import { refusal, SwarmError } from '../lib/errors.ts'
+import { refusal, withErrorContext } from '../lib/errors.ts'
 
 /** The label that Docker puts on anonymous volumes. */
 export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
@@ -84,12 +84,7 @@ export function checkVolume({ name, options }: VolumeRequest): void {
     throw refusal(
       `create ${name}: "${name}" includes invalid characters for a local volume name, only "[a-zA-Z0-9][a-zA-Z0-9_.-]" are allowed. If you intended to pass a host directory, use absolute path`,
     )
-  try {
-    findVolumeDevice(options)
-  } catch (error) {
-    if (error instanceof SwarmError) throw refusal(`create ${name}: ${error.message}`)
-    throw error
-  }
+  withErrorContext(`create ${name}`, () => findVolumeDevice(options))
 }
 
 export function driverOf(options: ReadonlyMap<string, string>): string {

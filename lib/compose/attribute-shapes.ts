@@ -78,27 +78,17 @@ export const sshKeys: Shape = {
   },
 }
 
-/** The options in a Compose service's `provider` section. An option may have several values. */
-export const providerOptions: Shape = {
-  check: mapOf(
-    {
-      check: (node, path) => {
-        const values = node.kind === 'list' ? node.items : [node]
-        for (const value of values)
-          text({ types: ['string', 'number', 'boolean'] }).check(value, path)
-      },
-      print: () => undefined,
-    },
-    { names: /./ },
-  ).check,
-  print: mapOf(
-    {
-      check: () => {},
-      print: (node) => (node.kind === 'list' ? node.items.map(valueText) : [valueText(node)]),
-    },
-    { names: /./ },
-  ).print,
+const providerValues: Shape = {
+  check: (node, path) => {
+    const values = node.kind === 'list' ? node.items : [node]
+    for (const value of values) text({ types: ['string', 'number', 'boolean'] }).check(value, path)
+  },
+  print: (node) => (node.kind === 'list' ? node.items.map(valueText) : [valueText(node)]),
 }
+const providerMap = mapOf(providerValues, { names: /./ })
+
+/** The options in a Compose service's `provider` section. An option may have several values. */
+export const providerOptions: Shape = { check: providerMap.check, print: providerMap.print }
 
 /** Extra `/etc/hosts` entries. They are printed as a sorted list of `host=address`. */
 export const extraHosts: Shape = {

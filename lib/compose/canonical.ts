@@ -16,6 +16,7 @@ import {
   newList,
   newMap,
   newValue,
+  newValueMap,
   type Path,
   refuseNode,
   withEntry,
@@ -160,17 +161,12 @@ function toDevice(node: Node, path: Path): Node {
   const [source = '', target = source, permissions = 'rwm', ...more] = text.split(':')
   if (more.length > 0)
     throw refuseNode(node, path, `too many colons in "${text}": use source, target, permissions`)
-  return newMap(
-    Object.entries({ source, target: target === '' ? source : target, permissions }).map(
-      ([name, value]) => [name, newValue(value, node.place)] as const,
-    ),
-    node.place,
-  )
+  return newValueMap({ source, target: target || source, permissions }, node.place)
 }
 
 function toDeviceRequests(node: Node): Node {
   if (findText(node) === undefined) return node
-  return newList([newMap([['count', newValue('all', node.place)]], node.place)], node.place)
+  return newList([newValueMap({ count: 'all' }, node.place)], node.place)
 }
 
 function toPorts(node: Node, path: Path, budget: Budget): Node {

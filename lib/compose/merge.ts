@@ -12,6 +12,7 @@ import {
   newList,
   newMap,
   newValue,
+  newValueMap,
   type Path,
   refuseNode,
   valueText,
@@ -167,13 +168,7 @@ function mergeDependencies(earlier: Node, later: Node, path: Path): Node {
 /** Converts `depends_on` from the short list form to the long form. */
 export function toDependencies(node: Node): MapNode {
   return namesToMap(node, (place) =>
-    newMap(
-      [
-        ['condition', newValue('service_started', place)],
-        ['required', newValue(true, place)],
-      ],
-      place,
-    ),
+    newValueMap({ condition: 'service_started', required: true }, place),
   )
 }
 

@@ -192,3 +192,15 @@ export function toJson(node: Node): Json {
   if (node.kind === 'value') return node.value ?? null
   return Object.fromEntries([...node.entries].map(([name, entry]) => [name, toJson(entry)]))
 }
+
+/** Returns a map of plain values. It leaves out those that are undefined. */
+export function newValueMap(
+  values: Readonly<Record<string, ValueNode['value']>>,
+  place: SourceLocation,
+): MapNode {
+  const given = Object.entries(values).filter(([, value]) => value !== undefined)
+  return newMap(
+    given.map(([name, value]) => [name, newValue(value, place)]),
+    place,
+  )
+}

@@ -18,6 +18,7 @@ import {
   type Node,
   newMap,
   newValue,
+  newValueMap,
   withEntry,
 } from './node.ts'
 import { addValues, type Environment, mapEntries } from './resolve-environment.ts'
@@ -107,15 +108,8 @@ function addDependencies(service: MapNode): MapNode {
   const dependencies = new Map(entriesOf(findNode(service, 'depends_on')))
   const add = (name: string, { place }: Node, isRestarted: boolean): void => {
     if (dependencies.has(name)) return
-    const entry = newMap(
-      [
-        ['condition', newValue('service_started', place)],
-        ['restart', newValue(isRestarted, place)],
-        ['required', newValue(true, place)],
-      ],
-      place,
-    )
-    dependencies.set(name, entry)
+    const entry = { condition: 'service_started', restart: isRestarted, required: true }
+    dependencies.set(name, newValueMap(entry, place))
   }
   for (const link of itemsOf(findNode(service, 'links')))
     add((findText(link) ?? '').split(':')[0] ?? '', link, true)

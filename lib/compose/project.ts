@@ -151,25 +151,14 @@ export type TextRequest = RestOptions<Project> & {
  */
 export function loadText({ name, text, budget, stored, ...options }: TextRequest): Project {
   const path = '/compose.yaml'
-  const loadingOf = (skipped: readonly Path[]): LoadContext => ({
-    read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
-    stored: new Map(),
-    authors: new Map(),
-    foreign: new ForeignVariables(),
-    budget,
-    notices: new Set(),
-    shownFrom: '/',
-    home: undefined,
-    isSelfContained: true,
-    parsed: new Map(),
-    skipped,
-  })
+  const read: FileReader = (asked) => (asked === path ? new TextEncoder().encode(text) : undefined)
   const located = { paths: [path], folder: '/', environment: new Map(stored?.get('.env')) }
-  const request = { ...located, files: [path], variableFiles: [], profiles: [], stored }
-  return loadOrListFaults(
-    (skipped) => loadLocated({ ...request, name, isStack: true }, located, loadingOf(skipped)),
-    options,
-  )
+  const given = { ...located, files: [path], variableFiles: [], profiles: [], stored }
+  const request = { ...given, name, isStack: true }
+  return loadOrListFaults((skipped) => {
+    const own = { budget, home: undefined, isSelfContained: true, skipped }
+    return loadLocated(request, located, { ...newLoading(request, read), ...own })
+  }, options)
 }
 
 function loadLocated(request: ProjectRequest, located: Located, given: LoadContext): Project {

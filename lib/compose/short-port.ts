@@ -2,7 +2,7 @@
 import { findAddress } from '../cidr.ts'
 import { PORT_MAX, PORT_PROTOCOLS } from '../port.ts'
 import type { Budget } from './budget.ts'
-import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
+import { type Node, newValueMap, type Path, refuseNode, type ValueNode } from './node.ts'
 
 /**
  * The number of YAML nodes in a long-form port: one map and its five fields. Nodes count toward a
@@ -36,34 +36,14 @@ export function parsePorts(item: ValueNode, path: Path, budget: Budget): readonl
   budget.spendNodes((count + 1) * NODES_PER_PORT)
   return Array.from({ length: count + 1 }, (_, index) => index)
     .map((index) => ({
+      mode: 'ingress',
+      host_ip: host || undefined,
       target: target.first + index,
-      published: formatPublished(published, index, count),
+      published: published && formatPublished(published, index, count),
+      protocol: protocol.toLowerCase() || 'tcp',
     }))
     .sort((a, b) => (String(a.target) < String(b.target) ? -1 : 1))
-    .map((port) =>
-      newPort(item.place, { ...port, host, protocol: protocol.toLowerCase() || 'tcp' }),
-    )
-}
-
-function newPort(
-  place: Node['place'],
-  port: {
-    readonly host: string
-    readonly target: number
-    readonly published: string
-    readonly protocol: string
-  },
-): Node {
-  return newMap(
-    [
-      ['mode', newValue('ingress', place)],
-      ...(port.host === '' ? [] : [['host_ip', newValue(port.host, place)] as const]),
-      ['target', newValue(port.target, place)],
-      ...(port.published === '' ? [] : [['published', newValue(port.published, place)] as const]),
-      ['protocol', newValue(port.protocol, place)],
-    ],
-    place,
-  )
+    .map((port) => newValueMap(port, item.place))
 }
 
 /**
@@ -88,8 +68,7 @@ function parseRange(text: string): Range | undefined {
  * Returns the host port for the container port at position `index` of a mapping. If one container
  * port is mapped to several host ports, returns all of them as `FIRST-LAST`. One is picked later.
  */
-function formatPublished(published: Range | undefined, index: number, count: number): string {
-  if (published === undefined) return ''
+function formatPublished(published: Range, index: number, count: number): string {
   const isChoice = count === 0 && published.first !== published.last
   return isChoice ? `${published.first}-${published.last}` : String(published.first + index)
 }

@@ -2,7 +2,15 @@
 
 import { PROPAGATIONS } from '../docker/propagation.ts'
 import { cleanPath } from './host-path.ts'
-import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
+import {
+  type Node,
+  newMap,
+  newValue,
+  newValueMap,
+  type Path,
+  refuseNode,
+  type ValueNode,
+} from './node.ts'
 
 type Options = {
   isReadOnly: boolean
@@ -33,18 +41,10 @@ function toLongForm(
   options: Options,
 ): Node {
   const isBind = source !== undefined && isHostPath(source)
-  const text = (name: string, value: string | undefined): [string, Node][] =>
-    value === undefined ? [] : [[name, newValue(value, place)]]
-  const bind = newMap(
-    [
-      ...text('propagation', options.propagation),
-      ...text('selinux', options.selinux),
-      // As in Docker, the short form creates the source folder if it does not exist.
-      ['create_host_path', newValue(true, place)],
-    ],
-    place,
-  )
-  const volume = newMap(options.isWithoutCopy ? [['nocopy', newValue(true, place)]] : [], place)
+  const { propagation, selinux } = options
+  // As in Docker, the short form creates the source folder if it does not exist.
+  const bind = newValueMap({ propagation, selinux, create_host_path: true }, place)
+  const volume = newValueMap(options.isWithoutCopy ? { nocopy: true } : {}, place)
   return newMap(
     [
       ['type', newValue(isBind ? 'bind' : 'volume', place)],

@@ -5,6 +5,7 @@
  */
 import { findDuration, GO_UNITS } from '../amount.ts'
 import { SECOND_NS } from '../clock.ts'
+import { cleanPath } from '../compose/host-path.ts'
 import { DEFAULT_SHELL } from '../docker/defaults.ts'
 import { refusal } from '../errors.ts'
 import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json/json.ts'
@@ -198,12 +199,8 @@ export function withEnv(
  * are container paths. Throws a SwarmError `invalid-argument` if Linux does not allow the path.
  */
 export function joinPath(base: string, path: string): string {
-  const names: string[] = []
-  for (const name of (path.startsWith('/') ? path : `${base}/${path}`).split('/')) {
-    if (name === '..') names.pop()
-    else if (name !== '' && name !== '.') names.push(name)
-  }
-  const joined = `/${names.join('/')}`
+  const joined = cleanPath(path.startsWith('/') ? path : `/${base}/${path}`)
+  const names = joined.split('/')
   if (joined.includes('\0')) throw refusal('a path must not contain a NUL character')
   if (joined.length > PATH_LENGTH_MAX || names.some((name) => name.length > NAME_LENGTH_MAX))
     throw refusal(

@@ -4,7 +4,7 @@
  * `template-parser.ts` builds the tree. A template may contain a secret, so errors give the line
  * and column but never quote the template.
  */
-import { SwarmError } from '../errors.ts'
+import { refusal, type SwarmError } from '../errors.ts'
 
 export type Token = {
   readonly kind: 'text' | 'number' | 'sign' | 'variable' | 'field' | 'word'
@@ -147,8 +147,5 @@ export function templateError(source: string, at: number, reason: string): Swarm
   const before = source.slice(0, at)
   const line = before.split('\n').length
   const column = at - before.lastIndexOf('\n')
-  return new SwarmError(
-    'invalid-argument',
-    `template parsing error: line ${line}, column ${column}: ${reason}`,
-  )
+  return refusal(`template parsing error: line ${line}, column ${column}: ${reason}`)
 }

@@ -226,7 +226,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   sysctls: to(...CONTAINER, 'Sysctls'),
   tmpfs: mapTmpfs,
   tty: to(...CONTAINER, 'TTY'),
-  ulimits: mapUlimits,
+  ulimits: (value) => [[[...CONTAINER, 'Ulimits'], toUlimits(value)]],
   use_api_socket: notSupported('use_api_socket', 'mount the socket of the API instead'),
   user: to(...CONTAINER, 'User'),
   userns_mode: onlyDefault('userns_mode', ['host'], 'nodes do not use user namespaces'),
@@ -506,8 +506,4 @@ function mapRestart(value: Json, context: ServiceContext): readonly Setting[] {
     [[...RESTART, 'Condition'], condition],
     [[...RESTART, 'MaxAttempts'], attempts === undefined ? undefined : Number(attempts)],
   ]
-}
-
-function mapUlimits(value: Json): readonly Setting[] {
-  return [[[...CONTAINER, 'Ulimits'], toUlimits(value)]]
 }
