@@ -296,10 +296,7 @@ export type InitRequest = {
   readonly forceNewCluster: boolean
 }
 
-export type JoinRequest = {
-  readonly listenAddr: string
-  readonly advertiseAddr: string
-  readonly dataPathAddr: string
+export type JoinRequest = Pick<InitRequest, 'listenAddr' | 'advertiseAddr' | 'dataPathAddr'> & {
   readonly remoteAddrs: readonly string[]
   readonly joinToken: string
   readonly availability: Availability

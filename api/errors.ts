@@ -76,6 +76,11 @@ export function ignoreNotFound(error: unknown): undefined {
   if (!isCode(error, 'not-found')) throw error
 }
 
+/** A `catch` handler that ignores every SwarmError, and rethrows all other errors. */
+export function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof SwarmError)) throw error
+}
+
 /** Formats a refusal. Docker's clients get only the message, as they do from Docker. */
 export function errorBody(
   { message, line }: HttpError,

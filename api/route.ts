@@ -173,6 +173,11 @@ export function json(value: JsonObject | readonly unknown[] | string, status = 2
   return jsonText(JSON.stringify(value), status)
 }
 
+/** Returns a successful reply whose body is exactly `text`. */
+export function whole(text: string, contentType: string, headers: Api['headers'] = {}): Answer {
+  return { kind: 'text', status: 200, contentType, text, headers }
+}
+
 export function done(status = 200): Answer {
   return { kind: 'text', status, contentType: 'text/plain', text: '' }
 }

@@ -148,38 +148,12 @@ export async function follow(
   },
 ): Promise<number> {
   for await (const { body } of stream) {
-    switch (body?.kind) {
-      case 'started':
-        onStarted(body.started.pid)
-        void client?.forwardInput(stream)
-        break
-      case 'output':
-        await client?.writeOutput(body.output.kind, body.output.data)
-        break
-      case 'exit':
-        return body.exit.exitCode
-      case 'refusal':
-        throw newRefusal(body.refusal)
-      case 'hello':
-      case 'file':
-      case 'usage':
-      case 'processes':
-      case 'changes':
-      case 'clock':
-      case 'hostReport':
-      case 'networks':
-      case 'probeOpened':
-      case 'probeReport':
-      case 'routes':
-      case 'nodeUsage':
-      case 'hostHealth':
-      case 'routeUsage':
-      case 'probedRoutes':
-      case 'backups':
-      case undefined:
-        break
-      default:
-        body satisfies never
+    if (body?.kind === 'exit') return body.exit.exitCode
+    if (body?.kind === 'refusal') throw newRefusal(body.refusal)
+    if (body?.kind === 'output') await client?.writeOutput(body.output.kind, body.output.data)
+    if (body?.kind === 'started') {
+      onStarted(body.started.pid)
+      void client?.forwardInput(stream)
     }
   }
   throw new SwarmError('unavailable', 'the connection to the node was lost')

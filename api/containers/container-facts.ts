@@ -9,10 +9,9 @@
  */
 
 import type { ImageDetails, NodeImage } from '../../engine/runtime/node-image.ts'
-import { SwarmError } from '../../lib/errors.ts'
 import { listTaskAddresses } from '../../manager/model/networks.ts'
 import type { Network, Task } from '../../proto/gen/objects.ts'
-import type { Volume } from '../../rules/volume-options.ts'
+import { ignoreRefusal } from '../errors.ts'
 import type { Api } from '../route.ts'
 import type { ContainerFacts, ContainerNetwork } from '../shape/container.ts'
 
@@ -36,9 +35,9 @@ const CONFIGS: WeakMap<Api['events'], Configs> = new WeakMap()
  */
 export async function readFacts(api: Api): Promise<FactsReader> {
   const { backend } = api
-  const [images, volumes, networks] = await Promise.all([
-    orNone<NodeImage>(backend.images.list()),
-    orNone<Volume>(backend.volumes.list()),
+  const [images = [], volumes = [], networks] = await Promise.all([
+    backend.images.list().catch(ignoreRefusal),
+    backend.volumes.list().catch(ignoreRefusal),
     listKnownNetworks(api),
   ])
   const configs = await readConfigs(api, images)
@@ -84,7 +83,7 @@ async function readConfigs(
   if (known.size > CONFIGS_MAX) known.clear()
   for (const { id } of used) {
     if (known.has(id)) continue
-    const [found] = await orNone(backend.images.get(id).then((each) => [each]))
+    const found = await backend.images.get(id).catch(ignoreRefusal)
     if (found !== undefined) known.set(id, found.details)
   }
   return known
@@ -110,13 +109,4 @@ function listNetworks(networks: readonly Network[], task: Task): readonly Contai
     const name = network?.spec?.annotations?.name ?? networkId
     return { id: networkId, name, gateway: network?.ipam[0]?.gateway ?? '', addresses }
   })
-}
-
-async function orNone<T>(reading: Promise<readonly T[]>): Promise<readonly T[]> {
-  try {
-    return await reading
-  } catch (error) {
-    if (error instanceof SwarmError) return []
-    throw error
-  }
 }

@@ -3,7 +3,6 @@
  * only the logins that its caller may use. A worker cannot read any, and uses only the client's.
  */
 import { joinRegistryAuths, parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
-import { SwarmError } from '../../lib/errors.ts'
 import {
   findRegistry,
   findRegistryAuth,
@@ -14,6 +13,7 @@ import {
 import type { View } from '../../manager/store/view.ts'
 import type { RegistryLogin } from '../../proto/gen/logins.ts'
 import type { Backend } from '../backend.ts'
+import { ignoreRefusal } from '../errors.ts'
 
 /**
  * Returns the credentials for resolving a service's image. Docker's clients do not say which stack
@@ -54,9 +54,6 @@ function withoutTag(image: string): string {
 }
 
 /** This manager's own copy is enough, so pulls and builds also work without a quorum. */
-async function readLogins(backend: Backend): Promise<View | undefined> {
-  return backend.read('stale').catch((error: unknown) => {
-    if (!(error instanceof SwarmError)) throw error
-    return undefined
-  })
+function readLogins(backend: Backend): Promise<View | undefined> {
+  return backend.read('stale').catch(ignoreRefusal)
 }

@@ -26,6 +26,7 @@ import type { SignInJson } from '../../rules/api/sign-in.ts'
 import { RenewedPasses } from '../access/passes.ts'
 import type { Backend } from '../backend.ts'
 import { SESSION_LIFE_MS } from '../dashboard/browser-sessions.ts'
+import { ignoreRefusal } from '../errors.ts'
 import {
   formatPersonPass,
   formatRenewal,
@@ -229,10 +230,6 @@ function hasEnded({ token, id }: SignIn): boolean {
 
 function keyOf({ token, id }: SignIn): string {
   return `${token.id} ${id}`
-}
-
-function ignoreRefusal(error: unknown): void {
-  if (!(error instanceof SwarmError)) throw error
 }
 
 function newEnded(): SwarmError {

@@ -9,7 +9,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { findDashboardFile, readDashboardPage } from '../dashboard/dashboard-files.ts'
 import { acceptsGzip } from '../dashboard/gzip.ts'
 import type { ApiRequest } from '../request.ts'
-import type { Answer, Api, Route } from '../route.ts'
+import { type Answer, type Api, type Route, whole } from '../route.ts'
 
 const NONCE_BYTES = 18
 const HEADERS = {
@@ -39,7 +39,7 @@ async function showFile(_api: Api, ask: ApiRequest): Promise<Answer> {
   const headers = { ...HEADERS, ETag: etag, 'Cache-Control': 'no-cache', Vary: 'Accept-Encoding' }
   if (ask.headers['if-none-match'] === etag)
     return { kind: 'text', status: 304, contentType, text: '', headers }
-  if (!acceptsGzip(ask)) return { kind: 'text', status: 200, contentType, text, headers }
+  if (!acceptsGzip(ask)) return whole(text, contentType, headers)
   return {
     kind: 'stream',
     contentType,
@@ -50,18 +50,13 @@ async function showFile(_api: Api, ask: ApiRequest): Promise<Answer> {
 
 async function showPage(): Promise<Answer> {
   const nonce = randomBytes(NONCE_BYTES).toString('base64')
-  return {
-    kind: 'text',
-    status: 200,
-    contentType: 'text/html; charset=utf-8',
-    text: (await readDashboardPage()).replaceAll('{{nonce}}', nonce),
-    headers: {
-      ...HEADERS,
-      'Content-Security-Policy': formatPolicy(nonce),
-      'Cross-Origin-Opener-Policy': 'same-origin',
-      'Cache-Control': 'no-store',
-    },
-  }
+  const page = (await readDashboardPage()).replaceAll('{{nonce}}', nonce)
+  return whole(page, 'text/html; charset=utf-8', {
+    ...HEADERS,
+    'Content-Security-Policy': formatPolicy(nonce),
+    'Cross-Origin-Opener-Policy': 'same-origin',
+    'Cache-Control': 'no-store',
+  })
 }
 
 /**

@@ -18,7 +18,7 @@ import { findStandalone } from '../containers/standalone-task.ts'
 import { NO_CACHE } from '../errors.ts'
 import { getKnownVersion } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
-import { type Answer, type Api, json, type Route } from '../route.ts'
+import { type Answer, type Api, json, type Route, whole } from '../route.ts'
 import { serve, serveRaw } from '../serve.ts'
 import { containerState } from '../shape/container.ts'
 import { clusterToJson } from '../shape/objects.ts'
@@ -38,19 +38,13 @@ export const systemRoutes: readonly Route[] = [
 async function ping({ backend }: Api): Promise<Answer> {
   const { state, isManager } = backend.local()
   const swarm = state === 'active' ? `active/${isManager ? 'manager' : 'worker'}` : state
-  return {
-    kind: 'text',
-    status: 200,
-    contentType: 'text/plain; charset=utf-8',
-    text: 'OK',
-    headers: {
-      // Advertise the classic builder (version 1). If the server advertised BuildKit (version 2),
-      // old Docker CLIs would use an early BuildKit protocol that tsswarm does not support.
-      'Builder-Version': '1',
-      Swarm: swarm,
-      ...NO_CACHE,
-    },
-  }
+  return whole('OK', 'text/plain; charset=utf-8', {
+    // Advertise the classic builder (version 1). If the server advertised BuildKit (version 2),
+    // old Docker CLIs would use an early BuildKit protocol that tsswarm does not support.
+    'Builder-Version': '1',
+    Swarm: swarm,
+    ...NO_CACHE,
+  })
 }
 
 async function showVersion({ backend, versionMin }: Api): Promise<Answer> {
@@ -181,12 +175,7 @@ async function findView({ backend }: Api): Promise<View | undefined> {
 }
 
 async function showMetrics({ backend }: Api): Promise<Answer> {
-  return {
-    kind: 'text',
-    status: 200,
-    contentType: 'text/plain; version=0.0.4; charset=utf-8',
-    text: backend.metrics(),
-  }
+  return whole(backend.metrics(), 'text/plain; version=0.0.4; charset=utf-8')
 }
 
 /** Returns the number of managers, excluding those being demoted. */

@@ -15,6 +15,7 @@ import {
   type VolumeRequest,
 } from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
+import { ignoreRefusal } from '../errors.ts'
 import {
   findFlag,
   getFilters,
@@ -149,10 +150,6 @@ async function listNeeded(
 
 function emitVolumeEvent(api: Api, action: string, { name: id, options }: Volume): void {
   emitObjectEvent(api, 'volume', { action, id, attributes: { driver: driverOf(options) } })
-}
-
-function ignoreRefusal(error: unknown): undefined {
-  if (!(error instanceof SwarmError)) throw error
 }
 
 function withoutName(wanted: VolumeRequest): VolumeRequest {

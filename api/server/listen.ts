@@ -8,7 +8,7 @@
  * A stale socket file from a crashed daemon is replaced. If another daemon still uses the socket,
  * an error is thrown.
  */
-import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
+import { chmodSync, chownSync, mkdirSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, ServerOptions } from 'node:http'
 import { createServer, type Server } from 'node:http'
@@ -17,6 +17,7 @@ import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { TLSSocket, type Server as TlsServer } from 'node:tls'
 import { SwarmError } from '../../lib/errors.ts'
+import { readText } from '../../lib/io/read-text.ts'
 
 /**
  * The server's certificate and key in PEM format. `ca` is the certificate of the CA that issues
@@ -294,14 +295,9 @@ function isListening(path: string): Promise<boolean> {
  * if this process is not permitted to chown files to the group.
  */
 function findGroup(name: string): number | undefined {
-  let text: string
-  try {
-    text = readFileSync('/etc/group', 'utf8')
-  } catch {
-    // The host has no group file, so the group cannot exist.
-    return undefined
-  }
-  const line = text.split('\n').find((candidate) => candidate.startsWith(`${name}:`))
+  // A host without a group file has no such group.
+  const lines = readText('/etc/group').split('\n')
+  const line = lines.find((candidate) => candidate.startsWith(`${name}:`))
   const group = Number(line?.split(':')[2] ?? Number.NaN)
   if (!Number.isSafeInteger(group)) return undefined
   const isOurs = process.getuid?.() === 0 || (process.getgroups?.() ?? []).includes(group)

@@ -4,6 +4,7 @@ import { nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { BackupRun } from '../../proto/gen/backup-schedule.ts'
 import type { BackupRunJson, BackupScheduleJson } from '../../rules/api/backups.ts'
+import { formatSetTime } from '../time.ts'
 import { backupSettings } from './volumes/volume-settings.ts'
 
 export function scheduleToJson(view: View): BackupScheduleJson {
@@ -13,7 +14,7 @@ export function scheduleToJson(view: View): BackupScheduleJson {
     Version: { Index: cluster?.meta?.version ?? 0 },
     Settings: settings && backupSettings.write(settings),
     Paused: isPaused,
-    NextAt: run ? undefined : formatTime(findNextBackupWallMs(view)),
+    NextAt: run ? undefined : formatSetTime(findNextBackupWallMs(view)),
     Running: run && runToJson(view, run),
     Succeeded: succeeded && runToJson(view, succeeded),
     Failed: failed && runToJson(view, failed),
@@ -26,15 +27,11 @@ function runToJson(view: View, run: BackupRun): BackupRunJson {
     ID: id,
     Cause: isRequested ? 'request' : 'schedule',
     ...(nodeId && { NodeID: nodeId, Node: nameOfNodeId(view, nodeId), Repository: repository }),
-    StartedAt: formatTime(run.startedWallMs),
-    EndedAt: formatTime(run.endedWallMs),
+    StartedAt: formatSetTime(run.startedWallMs),
+    EndedAt: formatSetTime(run.endedWallMs),
     Backup: result?.snapshot || undefined,
     Bytes: result?.bytes || undefined,
     Error: result?.error || undefined,
     MissingImages: result?.missingImages || undefined,
   }
-}
-
-function formatTime(wallMs: number | undefined): string | undefined {
-  return wallMs ? new Date(wallMs).toISOString() : undefined
 }

@@ -23,6 +23,7 @@ import {
   labels,
   list,
   object,
+  refine,
   type Shape,
   text,
   unsupported,
@@ -38,10 +39,7 @@ const ipamConfig: Shape<IpamConfig> = object(emptyIpamConfig, {
   AuxiliaryAddresses: ofIpam.some('auxiliary', labels),
 })
 const ipamConfigs = list(ipamConfig)
-const ipamDriver: Shape<string> = {
-  ...text,
-  read: (json, path) => text.read(json, path).replace(/^default$/, ''),
-}
+const ipamDriver: Shape<string> = refine(text, (name) => name.replace(/^default$/, ''))
 
 /**
  * A network that a client wants to create: either a swarm network, or a config-only network that

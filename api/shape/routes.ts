@@ -8,6 +8,7 @@ import {
 } from '../../proto/gen/routes.ts'
 import type { AcmeJson, CertificateJson, RouteJson, RoutingJson } from '../../rules/api/routes.ts'
 import { formatLogin } from '../../rules/routes/login.ts'
+import { formatSetTime } from '../time.ts'
 import {
   count32,
   declared,
@@ -63,10 +64,10 @@ export function certificateToJson({
     Source: certificate?.source,
     State: state,
     Issuer: issued?.issuer,
-    ExpiresAt: formatTime(issued?.expiresMs),
-    RenewsAt: formatTime(issued?.renewMs),
+    ExpiresAt: formatSetTime(issued?.expiresMs),
+    RenewsAt: formatSetTime(issued?.renewMs),
     Problem: problem || undefined,
-    RetryAt: formatTime(retryMs),
+    RetryAt: formatSetTime(retryMs),
   }
 }
 
@@ -87,8 +88,4 @@ export function routeToJson(status: RouteStatus): RouteJson {
     Certificate: certificate && certificateToJson(certificate),
     Problem: problem || undefined,
   }
-}
-
-function formatTime(wallMs: number | undefined): string | undefined {
-  return wallMs ? new Date(wallMs).toISOString() : undefined
 }

@@ -9,6 +9,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import { emptyJobSchedule, type JobRun, type JobSchedule } from '../../proto/gen/schedules.ts'
 import type { RunJson } from '../../rules/api/services.ts'
 import type { ScheduleStatusJson } from '../../rules/docker/extensions.ts'
+import { formatSetTime } from '../time.ts'
 import { choice, durationMs, fieldsOf, object, type Shape, text } from './shape.ts'
 
 const ofSchedule = fieldsOf<JobSchedule>()
@@ -31,7 +32,7 @@ export function scheduleStatusToJson(service: Service): ScheduleStatusJson | und
   const { nextWallMs, pause } = getScheduleStatus(service)
   const last = findLastResult(service)
   return {
-    NextRun: toTime(nextWallMs),
+    NextRun: formatSetTime(nextWallMs),
     Paused: pause === 'none' ? undefined : pause,
     Running: listRunning(service).map(({ number }) => number),
     LastRun: last && runToJson(last),
@@ -43,14 +44,10 @@ export function runToJson(run: JobRun): Omit<RunJson, 'Tasks'> {
     Run: run.number || undefined,
     Result: run.result,
     Reason: run.reason || undefined,
-    ScheduledAt: toTime(run.scheduledWallMs),
-    LastScheduledAt: toTime(run.lastScheduledWallMs),
+    ScheduledAt: formatSetTime(run.scheduledWallMs),
+    LastScheduledAt: formatSetTime(run.lastScheduledWallMs),
     Author: run.author || undefined,
-    StartedAt: toTime(run.startedWallMs),
-    EndedAt: toTime(run.endedWallMs),
+    StartedAt: formatSetTime(run.startedWallMs),
+    EndedAt: formatSetTime(run.endedWallMs),
   }
-}
-
-function toTime(ms: number): string | undefined {
-  return ms === 0 ? undefined : new Date(ms).toISOString()
 }

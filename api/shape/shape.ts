@@ -263,14 +263,10 @@ export const integer: Shape<number> = {
   isEmpty: (value) => value === 0,
 }
 
-export const count: Shape<number> = {
-  ...integer,
-  read: (json, path) => {
-    const value = integer.read(json, path)
-    if (value < 0) throw refusal(`${path}: ${value} must not be negative`)
-    return value
-  },
-}
+export const count: Shape<number> = refine(integer, (value, path) => {
+  if (value < 0) throw refusal(`${path}: ${value} must not be negative`)
+  return value
+})
 
 /** A count that is unsigned in Docker's API. */
 export const count64: Shape<number> = {
@@ -285,14 +281,10 @@ export const counter: Shape<number> = {
     JSON.isRawJSON(json) ? Number(BigInt(json.rawJSON) % 10n ** 15n) : count.read(json, path),
 }
 
-export const count32: Shape<number> = {
-  ...integer,
-  read: (json, path) => {
-    const value = count.read(json, path)
-    if (value >= 2 ** 32) throw refusal(`${path}: ${value} is too large`)
-    return value
-  },
-}
+export const count32: Shape<number> = refine(count, (value, path) => {
+  if (value >= 2 ** 32) throw refusal(`${path}: ${value} is too large`)
+  return value
+})
 
 export const decimal: Shape<number> = {
   ...integer,
@@ -514,4 +506,9 @@ export type JsonObject = Readonly<Record<string, unknown>>
 
 export function inAnyCase<V>(shape: Shape<V>): Shape<V> {
   return { ...shape, read: (json, path) => shape.read(text.read(json, path).toLowerCase(), path) }
+}
+
+/** Returns a shape that passes each value that it has read to `check`, which may also change it. */
+export function refine<T>(shape: Shape<T>, check: (value: T, path: string) => T): Shape<T> {
+  return { ...shape, read: (json, path) => check(shape.read(json, path), path) }
 }

@@ -35,6 +35,7 @@ import {
   durationMs,
   either,
   type Field,
+  type Fields,
   fieldsOf,
   findMember,
   fixed,
@@ -187,20 +188,12 @@ const availability: Shape<Availability> = choice(AVAILABILITIES, { fallback: 'ac
 
 type Addresses = Pick<JoinRequest, 'listenAddr' | 'advertiseAddr' | 'dataPathAddr'>
 
-function addressFields<T extends Addresses>(): {
-  readonly ListenAddr: Field<T>
-  readonly AdvertiseAddr: Field<T>
-  readonly DataPathAddr: Field<T>
-} {
-  const { some } = fieldsOf<Addresses>()
-  const of = (field: Field<Addresses>): Field<T> => ({
-    read: (value, json, path) => ({ ...value, ...field.read(value, json, path) }),
-    write: field.write,
-  })
+function addressFields<T extends Addresses>(): Fields<T> {
+  const { some } = fieldsOf<T>()
   return {
-    ListenAddr: of(some('listenAddr', text)),
-    AdvertiseAddr: of(some('advertiseAddr', text)),
-    DataPathAddr: of(some('dataPathAddr', text)),
+    ListenAddr: some('listenAddr', text),
+    AdvertiseAddr: some('advertiseAddr', text),
+    DataPathAddr: some('dataPathAddr', text),
   }
 }
 

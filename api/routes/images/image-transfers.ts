@@ -19,7 +19,7 @@ import { beginPush, PushReport } from '../../images/push-report.ts'
 import { findTransferAuth } from '../../logins/request-auth.ts'
 import { findFlag, getFilters } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, json, type Route, streamed } from '../../route.ts'
+import { type Answer, type Api, json, type Route, streamed, whole } from '../../route.ts'
 import type { JsonObject } from '../../shape/shape.ts'
 
 const SEARCH_LIMIT = 25
@@ -139,12 +139,7 @@ async function importImage(api: Api, ask: ApiRequest): Promise<Answer> {
     if (!isBytes(ask.body)) throw refusal('the body must be a tar archive')
     const id = await api.backend.images.import(ask.body, request, signal)
     emitObjectEvent(api, 'image', { action: 'import', id, attributes: { name: id } })
-    return {
-      kind: 'text',
-      status: 200,
-      contentType: 'application/json',
-      text: lineOf({ status: id }),
-    }
+    return whole(lineOf({ status: id }), 'application/json')
   }
   const address = fromSrc.includes('://') ? fromSrc : `http://${fromSrc}`
   if (!/^https?:/.test(address) || !URL.canParse(address))

@@ -35,7 +35,7 @@ import {
   passesPruneLabels,
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, done, json, type Route, streamed } from '../../route.ts'
+import { type Answer, type Api, done, json, type Route, streamed, whole } from '../../route.ts'
 import {
   historyToJson,
   imageSummaryToJson,
@@ -312,7 +312,7 @@ async function loadImages(api: Api, ask: ApiRequest): Promise<Answer> {
   const lines = names.map((name) =>
     lineOf({ stream: `Loaded image: ${formatFamiliar(parseReference(name))}\n` }),
   )
-  return { kind: 'text', status: 200, contentType: 'application/json', text: lines.join('') }
+  return whole(lines.join(''), 'application/json')
 }
 
 /** Throws if matching the patterns against the names of all images could take too long. */

@@ -20,41 +20,30 @@ import { findResolveAuth } from '../../logins/request-auth.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { platformToJson } from '../../shape/image.ts'
-import { fieldsOf, object, type Shape, text } from '../../shape/shape.ts'
+import { fieldsOf, object, text } from '../../shape/shape.ts'
 
-type Login = {
-  readonly username: string
-  readonly password: string
-  readonly email: string
-  readonly serverAddress: string
-  readonly identityToken: string
-  readonly registryToken: string
-  readonly auth: string
+const NO_LOGIN = {
+  username: '',
+  password: '',
+  auth: '',
+  email: '',
+  serveraddress: '',
+  identitytoken: '',
+  registrytoken: '',
 }
 
-const of = fieldsOf<Login>()
-const login: Shape<Login> = object<Login>(
-  {
-    username: '',
-    password: '',
-    email: '',
-    serverAddress: '',
-    auth: '',
-    identityToken: '',
-    registryToken: '',
-  },
-  {
-    username: of.some('username', text),
-    password: of.some('password', text),
-    auth: of.some('auth', text),
-    // Docker's clients still send an email address, but registries no longer use it, so it is
-    // ignored.
-    email: of.some('email', text),
-    serveraddress: of.some('serverAddress', text),
-    identitytoken: of.some('identityToken', text),
-    registrytoken: of.some('registryToken', text),
-  },
-)
+const of = fieldsOf<typeof NO_LOGIN>()
+const login = object(NO_LOGIN, {
+  username: of.some('username', text),
+  password: of.some('password', text),
+  auth: of.some('auth', text),
+  // Docker's clients still send an email address, but registries no longer use it, so it is
+  // ignored.
+  email: of.some('email', text),
+  serveraddress: of.some('serveraddress', text),
+  identitytoken: of.some('identitytoken', text),
+  registrytoken: of.some('registrytoken', text),
+})
 
 /**
  * The first API version (1.30) whose clients resolve an image's digest themselves before creating a
@@ -138,18 +127,8 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
 }
 
 async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {
-  const { serverAddress, username, password, auth, identityToken, registryToken } = login.read(
-    ask.body ?? {},
-    '',
-  )
-  const registry = parseRegistry(serverAddress || DOCKER_HUB)
-  const credentials = {
-    username,
-    password,
-    auth,
-    identitytoken: identityToken,
-    registrytoken: registryToken,
-  }
+  const { serveraddress, email: _email, ...credentials } = login.read(ask.body ?? {}, '')
+  const registry = parseRegistry(serveraddress || DOCKER_HUB)
   const registryAuth = Buffer.from(JSON.stringify(credentials)).toString('base64url')
   if (Object.values(credentials).every((value) => value === ''))
     throw refusal('username and password must be given')

@@ -19,7 +19,7 @@ import {
   passesLabels,
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
+import { type Answer, done, json, jsonText, type Route, readView } from '../../route.ts'
 import { configToJson, secretToJson } from '../../shape/objects.ts'
 import type { Shape } from '../../shape/shape.ts'
 import { configSpec, secretSpec } from '../../shape/specs.ts'
@@ -63,57 +63,43 @@ export const secretRoutes: readonly Route[] = [
 ]
 
 function routesOf(of: FileRoutes): readonly Route[] {
-  const path = `/${REFERENCE_TABLES[of.kind]}`
+  const { kind, cache } = of
+  const list: Route['answer'] = async (api, ask) => {
+    const filters = getFilters(ask.query, FILTERS)
+    const view = await readView(api, ask)
+    const files: readonly File[] = [...view[REFERENCE_TABLES[kind]].list()]
+    const shown = files.filter(
+      (file) => isWanted(filters, file) && isListed(view, kind, file, filters),
+    )
+    return jsonText(cache.list(shown))
+  }
+  const create: Route['answer'] = async (api, ask) => {
+    const { id } = await api.backend.write(of.create(of.spec.read(ask.body ?? {}, '')))
+    return createdId(id)
+  }
+  const inspect: Route['answer'] = async (api, ask) =>
+    jsonText(cache.text(findFile(await readView(api, ask), kind, ask)))
+  const update: Route['answer'] = async (api, ask) => {
+    const version = getVersion(ask.query)
+    const spec = of.spec.read(ask.body ?? {}, '')
+    const file = findFile(await readView(api, ask), kind, ask)
+    const replaceData = isSet(ask.query, 'replaceData') || hasNewData(file.spec, spec)
+    const reply = await api.backend.write(of.update({ id: file.id, version, spec, replaceData }))
+    return replaceData ? createdId(reply.id, 200) : done()
+  }
+  const remove: Route['answer'] = async (api, ask) => {
+    const { id } = findFile(await readView(api, ask), kind, ask)
+    await api.backend.write(of.remove(id))
+    return done(204)
+  }
+  const path = `/${REFERENCE_TABLES[kind]}`
   return [
-    { method: 'GET', path, answer: (api, ask) => listFiles(of, api, ask) },
-    { method: 'POST', path: `${path}/create`, answer: (api, ask) => createFile(of, api, ask) },
-    { method: 'GET', path: `${path}/:id`, answer: (api, ask) => inspectFile(of, api, ask) },
-    { method: 'POST', path: `${path}/:id/update`, answer: (api, ask) => updateFile(of, api, ask) },
-    { method: 'DELETE', path: `${path}/:id`, answer: (api, ask) => removeFile(of, api, ask) },
+    { method: 'GET', path, answer: list },
+    { method: 'POST', path: `${path}/create`, answer: create },
+    { method: 'GET', path: `${path}/:id`, answer: inspect },
+    { method: 'POST', path: `${path}/:id/update`, answer: update },
+    { method: 'DELETE', path: `${path}/:id`, answer: remove },
   ]
-}
-
-async function listFiles({ kind, cache }: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
-  const filters = getFilters(ask.query, FILTERS)
-  const view = await readView(api, ask)
-  const files: readonly File[] = [...view[REFERENCE_TABLES[kind]].list()]
-  return jsonText(
-    cache.list(
-      files.filter((file) => isWanted(filters, file) && isListed(view, kind, file, filters)),
-    ),
-  )
-}
-
-async function createFile(of: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
-  const { id } = await api.backend.write(of.create(of.spec.read(ask.body ?? {}, '')))
-  return createdId(id)
-}
-
-async function inspectFile(
-  { kind, cache }: FileRoutes,
-  api: Api,
-  ask: ApiRequest,
-): Promise<Answer> {
-  return jsonText(cache.text(findFile(await readView(api, ask), kind, ask)))
-}
-
-async function updateFile(of: FileRoutes, api: Api, ask: ApiRequest): Promise<Answer> {
-  const version = getVersion(ask.query)
-  const spec = of.spec.read(ask.body ?? {}, '')
-  const file = findFile(await readView(api, ask), of.kind, ask)
-  const replaceData = isSet(ask.query, 'replaceData') || hasNewData(file.spec, spec)
-  const reply = await api.backend.write(of.update({ id: file.id, version, spec, replaceData }))
-  return replaceData ? createdId(reply.id, 200) : done()
-}
-
-async function removeFile(
-  { kind, remove }: FileRoutes,
-  api: Api,
-  ask: ApiRequest,
-): Promise<Answer> {
-  const { id } = findFile(await readView(api, ask), kind, ask)
-  await api.backend.write(remove(id))
-  return done(204)
 }
 
 /**

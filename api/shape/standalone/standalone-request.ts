@@ -51,6 +51,7 @@ import {
   list,
   maybe,
   object,
+  refine,
   type Shape,
   text,
   unlessBlank,
@@ -203,13 +204,9 @@ function mapOf<T>(shape: Shape<T>, absent: T): Shape<ReadonlyMap<string, T>> {
 }
 
 /** A working directory in its shortest form. A relative one is refused later. */
-const directory: Shape<string> = {
-  ...text,
-  read: (json, path) => {
-    const given = text.read(json, path)
-    return given.startsWith('/') ? posix.resolve(given) : given
-  },
-}
+const directory: Shape<string> = refine(text, (given) =>
+  given.startsWith('/') ? posix.resolve(given) : given,
+)
 
 const configFields: Fields<ContainerRequest> = {
   Hostname: into('container', ofContainer.some('hostname', text)),
@@ -254,23 +251,15 @@ const restartFields: Fields<ContainerRequest> = {
 const WEIGHT_MIN = 10
 const WEIGHT_MAX = 1_000
 
-const weight: Shape<number> = {
-  ...count,
-  read: (json, path) => {
-    const value = count.read(json, path)
-    if (value === 0 || (value >= WEIGHT_MIN && value <= WEIGHT_MAX)) return value
-    throw refusal(`${path}: ${value} is not between ${WEIGHT_MIN} and ${WEIGHT_MAX}`)
-  },
-}
+const weight: Shape<number> = refine(count, (value, path) => {
+  if (value === 0 || (value >= WEIGHT_MIN && value <= WEIGHT_MAX)) return value
+  throw refusal(`${path}: ${value} is not between ${WEIGHT_MIN} and ${WEIGHT_MAX}`)
+})
 
-const absolutePath: Shape<string> = {
-  ...text,
-  read: (json, path) => {
-    const value = text.read(json, path)
-    if (value.startsWith('/')) return value
-    throw refusal(`${path}: "${value}" is not an absolute path`)
-  },
-}
+const absolutePath: Shape<string> = refine(text, (value, path) => {
+  if (value.startsWith('/')) return value
+  throw refusal(`${path}: "${value}" is not an absolute path`)
+})
 
 /**
  * Returns the JSON codec for a list of per-device block I/O limits. `key` selects the kind of
