@@ -10,6 +10,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import type { Process } from '../../proto/gen/containerd/process.ts'
@@ -139,15 +140,7 @@ export class Lifecycle {
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
-    const timer = new AbortController()
-    const late = delay(Math.min(timeoutMs, TIMER_MS_MAX), undefined, {
-      signal: timer.signal,
-    }).catch(() => undefined)
-    try {
-      return await Promise.race([running.promise, late])
-    } finally {
-      timer.abort()
-    }
+    return raceTimeout(running.promise, Math.min(timeoutMs, TIMER_MS_MAX))
   }
 
   async settle(taskId: string): Promise<void> {

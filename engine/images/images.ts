@@ -173,7 +173,7 @@ export class Images {
   readonly #client: ContainerdClient
   readonly #registry: Registry
   readonly #options: ImagesOptions
-  readonly #content: Content
+  readonly content: Content
   readonly #ensures = new SingleFlight<Ensured>()
   readonly #lookups = new SingleFlight<Image | undefined>()
   readonly #sources: ImageSources
@@ -187,9 +187,9 @@ export class Images {
     this.#client = client
     this.#registry = registry
     this.#options = options
-    this.#content = new Content(client)
+    this.content = new Content(client)
     this.#sources = new ImageSources(registry)
-    this.#downloads = new Downloads(client, this.#sources, this.#content)
+    this.#downloads = new Downloads(client, this.#sources, this.content)
     options.pruner.afterCleanUp(() => void this.tagsChanged())
   }
 
@@ -523,10 +523,6 @@ export class Images {
     return (await this.#findRecord(name)) !== undefined
   }
 
-  get content(): Content {
-    return this.#content
-  }
-
   get platform(): ImagePlatform {
     return this.#options.platform
   }
@@ -618,7 +614,7 @@ export class Images {
     { leaseId, known, pull }: PullOptions,
   ): Promise<Image> {
     const { signal } = fetch
-    const bytes = known && (await this.#content.find(known.target.digest, DOCUMENT_BYTES_MAX))
+    const bytes = known && (await this.content.find(known.target.digest, DOCUMENT_BYTES_MAX))
     const top = await this.#sources.fetchManifest({
       ...fetch,
       known: known && bytes && { ...known.target, bytes },
@@ -654,14 +650,14 @@ export class Images {
         return this.#fetchAndUnpack(name, { manifest, config }, { ...download, pull })
       },
     )
-    await this.#content.writeBytes(chosen, chosen.bytes, {
+    await this.content.writeBytes(chosen, chosen.bytes, {
       leaseId,
       signal,
       labels: manifestReferences(manifest),
     })
     if (chosen.digest !== target.digest) {
       const labels = indexReferences([chosen])
-      await this.#content.writeBytes(target, top.bytes, { leaseId, signal, labels })
+      await this.content.writeBytes(target, top.bytes, { leaseId, signal, labels })
     }
     const isUnpublished = top.isUnpublished === true
     const isBuilt = isUnpublished && (await fetch.peers?.locate(signal))?.isPrivate === true
@@ -753,7 +749,7 @@ export class Images {
     )
     const chainId = chainIds.at(-1) ?? ''
     const key = `containerd.io/gc.ref.snapshot.${this.#options.snapshotter}`
-    if (chainId !== '') await this.#content.label(manifest.config.digest, new Map([[key, chainId]]))
+    if (chainId !== '') await this.content.label(manifest.config.digest, new Map([[key, chainId]]))
     return { name, config, chainId }
   }
 
@@ -793,14 +789,14 @@ export class Images {
     const manifest = await this.findManifest(name, target)
     if (manifest === undefined) return undefined
     const whole = await Promise.all(
-      [manifest.config, ...manifest.layers].map(({ digest }) => this.#content.has(digest)),
+      [manifest.config, ...manifest.layers].map(({ digest }) => this.content.has(digest)),
     )
     if (whole.includes(false)) return undefined
     return { manifest, config: await this.#readConfig(manifest.config, name) }
   }
 
   async #readConfig(config: Descriptor, name: string): Promise<ImageConfig> {
-    const bytes = await this.#content.find(config.digest, DOCUMENT_BYTES_MAX)
+    const bytes = await this.content.find(config.digest, DOCUMENT_BYTES_MAX)
     if (bytes !== undefined) return parseImageConfig(bytes, `the config of ${name}`)
     throw new SwarmError('data-loss', `the config of ${name} is missing or larger than 4 MiB`)
   }

@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SERVICE_ID_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
@@ -82,16 +83,12 @@ export class Pruner {
   /** When the node last had, or began to store, a build of a preview. Unknown until the first look. */
   #previewSeenMs: number | undefined
   #pruning: Promise<void> | undefined
-  /**
-   * A promise that settles when the latest write to `images.json` has finished. The next write
-   * waits for this promise, so that only one write runs at a time.
-   */
-  #saving: Promise<void> = Promise.resolve()
-  /**
-   * A promise for a write to `images.json` that is queued but has not started. The queued write
-   * will include all changes made until it starts, so a second one is never queued.
-   */
-  #nextSave: Promise<void> | undefined
+  /** Writes `images.json` one at a time. A queued write includes all changes until it starts. */
+  readonly #saves = new CoalescedRuns(() =>
+    this.#write().catch((error: unknown) =>
+      this.#options.log.warn({ error }, 'the record of used images could not be saved'),
+    ),
+  )
 
   constructor(client: ContainerdClient, options: PrunerOptions) {
     this.#client = client
@@ -425,15 +422,7 @@ export class Pruner {
    * image removal, and the write is retried on the next change.
    */
   #save(): Promise<void> {
-    if (this.#nextSave !== undefined) return this.#nextSave
-    this.#saving = this.#saving.then(async () => {
-      this.#nextSave = undefined
-      await this.#write().catch((error: unknown) =>
-        this.#options.log.warn({ error }, 'the record of used images could not be saved'),
-      )
-    })
-    this.#nextSave = this.#saving
-    return this.#saving
+    return this.#saves.request()
   }
 
   async #write(): Promise<void> {

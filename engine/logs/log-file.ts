@@ -61,6 +61,13 @@ export function parseLogFileName(name: string): number | undefined {
   return match === null ? undefined : Number(match[1])
 }
 
+/** Returns the indexes of the log files among these names, oldest first and each once. */
+export function parseLogFileNames(names: readonly string[]): readonly number[] {
+  const indexes = names.map(parseLogFileName).filter((index) => index !== undefined)
+  // While a log file is being compressed, it exists both in plain and in compressed form.
+  return [...new Set(indexes)].sort((a, b) => a - b)
+}
+
 export function encodeLogPiece(piece: LogPiece): Uint8Array {
   const { length } = piece.text
   const bytes = new Uint8Array(LOG_HEAD_BYTES + length + LOG_TAIL_BYTES)

@@ -18,7 +18,7 @@ import {
   COMPRESSED_SUFFIX,
   type LogPiece,
   logFileName,
-  parseLogFileName,
+  parseLogFileNames,
   readLogPiece,
   readLogPieceBefore,
 } from './log-file.ts'
@@ -118,7 +118,7 @@ export class LogFiles {
     return undefined
   }
 
-  async close(): Promise<void> {
+  async [Symbol.asyncDispose](): Promise<void> {
     await this.#file?.close()
     this.#file = undefined
   }
@@ -278,11 +278,7 @@ export function skipLines(text: Uint8Array, lines: number): number {
 }
 
 async function listIndexes(folder: string): Promise<readonly number[]> {
-  const names = await readdir(folder).catch(() => [])
-  const indexes = names.map(parseLogFileName).filter((index) => index !== undefined)
-  // Remove duplicate file numbers: while a log file is being compressed, it exists both in plain
-  // and in compressed form.
-  return [...new Set(indexes)].sort((a, b) => a - b)
+  return parseLogFileNames(await readdir(folder).catch(() => []))
 }
 
 /** Opens a log file. Returns undefined if log rotation has already deleted it. */

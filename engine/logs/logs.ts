@@ -52,27 +52,17 @@ export async function* readLogs(
   const joiner: ReadMode['joiner'] = finder
     ? { add: (piece) => (piece.text.length > 0 ? piece : undefined), end: () => finder.end() }
     : new LineJoiner()
-  const files = new LogFiles(source.folder, finder)
-  try {
-    await files.begin(await findStart(source.folder, options))
-    yield* streamPieces(source, files, options, { joiner, pollMs: POLL_MS })
-  } finally {
-    await files.close()
-  }
+  yield* streamPieces(source, options, { joiner, pollMs: POLL_MS, finder })
 }
 
 /** Returns the time of the log's oldest record, or undefined if the log is empty. */
 export async function findFirstMs(folder: string): Promise<number | undefined> {
-  const files = new LogFiles(folder)
-  try {
-    const { signal } = new AbortController()
-    const all = { follow: false, stdout: true, stderr: true, tail: -1, sinceMs: 0, untilMs: 0 }
-    await files.begin(await findStart(folder, { ...all, signal }))
-    const [first] = (await files.read())?.pieces ?? []
-    return first && Math.floor(first.timestampMs)
-  } finally {
-    await files.close()
-  }
+  await using files = new LogFiles(folder)
+  const { signal } = new AbortController()
+  const all = { follow: false, stdout: true, stderr: true, tail: -1, sinceMs: 0, untilMs: 0 }
+  await files.begin(await findStart(folder, { ...all, signal }))
+  const [first] = (await files.read())?.pieces ?? []
+  return first && Math.floor(first.timestampMs)
 }
 
 /**
@@ -121,28 +111,24 @@ export async function* followPieces(
   const { hasStdout: stdout, hasStderr: stderr, isFromStart, sinceMs = 0, signal } = given
   const tail = isFromStart || sinceMs > 0 ? -1 : 0
   const options = { follow: true, tail, sinceMs, untilMs: 0, stdout, stderr, signal }
-  const files = new LogFiles(source.folder)
-  try {
-    await files.begin(await findStart(source.folder, options))
-    yield* streamPieces(source, files, options, { joiner: PASS_THROUGH, pollMs: QUICK_POLL_MS })
-  } finally {
-    await files.close()
-  }
+  yield* streamPieces(source, options, { joiner: PASS_THROUGH, pollMs: QUICK_POLL_MS })
 }
 
 type ReadMode = {
   readonly joiner: Pick<LineJoiner, 'add' | 'end'>
   readonly pollMs: number
+  readonly finder?: LineFinder | undefined
 }
 
 const PASS_THROUGH: ReadMode['joiner'] = { add: (piece) => piece, end: () => [] }
 
 async function* streamPieces(
   source: LogSource,
-  files: LogFiles,
   options: LogOptions,
-  { joiner, pollMs }: ReadMode,
+  { joiner, pollMs, finder }: ReadMode,
 ): AsyncGenerator<LogPiece, void> {
+  await using files = new LogFiles(source.folder, finder)
+  await files.begin(await findStart(source.folder, options))
   const { follow, signal, untilMs } = options
   let readMs = 0
   while (!signal.aborted) {

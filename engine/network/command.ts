@@ -54,6 +54,11 @@ export function runBatch(argv: readonly string[], lines: readonly string[]): Run
   return run([...argv, '-force', '-batch', '-'], joinLines(lines))
 }
 
+/** Runs the lines with `ip` in a namespace, and stops at the first one that fails. */
+export function runIn(namespace: string, lines: readonly string[]): RunCommand {
+  return run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines))
+}
+
 /**
  * Returns the start of an `ip` command that creates an interface in another namespace. `place` is
  * the interface's position there. Programs sort interfaces by index, so the indexes follow the

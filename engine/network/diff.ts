@@ -6,6 +6,8 @@
  * - The segments. A segment is the Linux namespace of one network.
  * - The interfaces that connect tasks to the segments.
  */
+
+import { isEqual } from '../../lib/equal.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import type {
   EndpointsChange,
@@ -23,7 +25,7 @@ import { linkName, linkPrefix, namespaceName, pathsName, segmentName, tableName 
 import { formatTableRemoval, type NftTable } from './nft-table.ts'
 import type { Firewall } from './other-firewalls.ts'
 import { indexIn } from './pool.ts'
-import { isSameTunnel, type Segment } from './segment.ts'
+import type { Segment } from './segment.ts'
 import { listTaskRoutes } from './segment-setup.ts'
 import type { SegmentLink, TaskLink } from './task-link.ts'
 import { listUdpFlushes } from './udp-flushes.ts'
@@ -203,7 +205,7 @@ function diffSegments(kernel: KnownNetwork, plan: NetworkPlan): readonly Network
       setups.push({ kind: 'set-up-segment', namespace, setup, subnets, ...routed })
     }
     const isTunnelThere =
-      tunnel === undefined || (isSameTunnel(last?.tunnel, tunnel) && last?.mtu === mtu)
+      tunnel === undefined || (isEqual(last?.tunnel, tunnel) && last?.mtu === mtu)
     if (!isTunnelThere) {
       const outside = tunnel.isEncrypted ? pathsName(plan.hash) : ''
       const resized = withLinks(last !== undefined && last.mtu !== mtu)

@@ -13,11 +13,11 @@ import { isEncrypted, tunnelAddressOf } from '../../rules/encryption.ts'
 import { IPV6_MTU_MIN, VXLAN_BYTES } from '../../rules/vxlan.ts'
 import {
   inNamespace,
-  joinLines,
   type NetworkCommand,
   type RunCommand,
   run,
   runBatch,
+  runIn,
   runSysctls,
   tryRun,
 } from './command.ts'
@@ -127,10 +127,7 @@ export function formatPathsNamespace(hash: string, { address }: Paths): readonly
   const namespace = pathsName(hash)
   return [
     tryRun(['ip', 'netns', 'add', namespace]),
-    run(
-      ['ip', '-n', namespace, '-batch', '-'],
-      joinLines(['link set lo up', `address replace ${address}/128 dev lo nodad`]),
-    ),
+    runIn(namespace, ['link set lo up', `address replace ${address}/128 dev lo nodad`]),
   ]
 }
 

@@ -12,7 +12,7 @@ import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
-import { joinLines, type NetworkCommand, run, runSysctls, tryRun } from './command.ts'
+import { type NetworkCommand, runIn, runSysctls, tryRun } from './command.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import { formatChain, formatHook, formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
@@ -197,13 +197,10 @@ export function openSandbox(namespace: string, gateway: string): readonly Networ
     ),
     ...setTcpTimeouts(namespace),
     tryRun(['ip', '-n', namespace, 'rule', 'delete', ...rule]),
-    run(
-      ['ip', '-n', namespace, '-batch', '-'],
-      joinLines([
-        `rule add ${rule.join(' ')}`,
-        `route replace default via ${gateway} dev ${OUTSIDE} table ${ROUTES}`,
-      ]),
-    ),
+    runIn(namespace, [
+      `rule add ${rule.join(' ')}`,
+      `route replace default via ${gateway} dev ${OUTSIDE} table ${ROUTES}`,
+    ]),
   ]
 }
 

@@ -7,6 +7,7 @@
  */
 
 import { withoutPrefixLength } from '../../lib/cidr.ts'
+import { isEqual } from '../../lib/equal.ts'
 import { macOf } from '../../lib/mac.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
@@ -129,7 +130,7 @@ function planSegment(
   const local = isSecret ? own : findTunnelAddress(own, input.hostAddresses, known?.tunnel?.local)
   const tunnel = { vni: network.vni, port: input.vxlanPort, local, isEncrypted: isSecret }
   const isSame = known?.source?.table === table && known.source.nodeAddr === own
-  if (isSame && isSameTunnel(known.tunnel, tunnel)) return known
+  if (isSame && isEqual(known.tunnel, tunnel)) return known
   const forwards = new Map<string, string>()
   const neighbours = new Map<string, string>()
   for (const endpoint of endpoints.values()) {
@@ -197,15 +198,6 @@ function findOwnAddress(
   const ids = [nodeId, ...links.map((link) => link.taskId)]
   const here = ids.map((id) => endpoints.get(id)?.nodeAddr)
   return here.find(Boolean) ?? known?.tunnel?.local ?? ''
-}
-
-export function isSameTunnel(left: Tunnel | undefined, right: Tunnel): boolean {
-  return (
-    left?.vni === right.vni &&
-    left.port === right.port &&
-    left.local === right.local &&
-    left.isEncrypted === right.isEncrypted
-  )
 }
 
 function findMac(addresses: Endpoint['addresses']): string | undefined {

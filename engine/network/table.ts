@@ -44,19 +44,9 @@ const [QUESTIONS_PER_SECOND, QUESTIONS_AT_ONCE] = [1_000, 100] as const
  */
 const ANY_TASK = '"ts*"'
 
-export type HostTableInput = Pick<
+export type HostTableInput = Omit<
   NetworkInput,
-  | 'hash'
-  | 'pool'
-  | 'links'
-  | 'ports'
-  | 'segments'
-  | 'dnsPort'
-  | 'vxlanPort'
-  | 'probePort'
-  | 'closedLinks'
-  | 'reachedBridges'
-  | 'shield'
+  'droppingFirewalls' | 'virtualIps' | 'ingressPorts'
 > & { readonly gateway: string }
 
 export function newHostTable(input: HostTableInput): NftTable {

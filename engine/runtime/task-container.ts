@@ -50,14 +50,9 @@ function withHostSource(mount: Mount, task: Task, { apiSocket }: ContainerHost):
 /** Adds the environment variables that describe the task's generic resources, such as GPUs. */
 export function withResourceEnv(container: ContainerSpec, task: Task): ContainerSpec {
   if (task.assignedGeneric.length === 0) return container
-  const values = new Map<string, string[]>()
-  for (const { kind, name, count } of task.assignedGeneric) {
-    const ofKind = values.get(kind) ?? []
-    ofKind.push(name === '' ? String(count) : name)
-    values.set(kind, ofKind)
-  }
-  const given = [...values].map(
-    ([kind, ofKind]) => `DOCKER_RESOURCE_${kind.toUpperCase()}=${ofKind.join(',')}`,
-  )
+  const given = [...Map.groupBy(task.assignedGeneric, ({ kind }) => kind)].map(([kind, ofKind]) => {
+    const values = ofKind.map(({ name, count }) => name || String(count))
+    return `DOCKER_RESOURCE_${kind.toUpperCase()}=${values.join(',')}`
+  })
   return { ...container, env: [...container.env, ...given] }
 }

@@ -13,11 +13,11 @@ import {
   scrypt,
   timingSafeEqual,
 } from 'node:crypto'
+import { ByteReader } from '../../engine/images/format/byte-reader.ts'
 import { toOwnVersion } from '../../lib/docker/engine-version.ts'
 import { refusal, type SwarmError } from '../../lib/errors.ts'
 import { integerAt, type Json, parseJson, textAt } from '../../lib/json/json.ts'
 import { VERSION } from '../io/version.ts'
-import { ByteReader } from './byte-reader.ts'
 
 const FORMAT = 1
 const MAGIC = Buffer.from('tsswarm backup\n')

@@ -4,7 +4,6 @@
  * - The interfaces on which IP forwarding was off before tsswarm turned it on. Firewall rules keep
  *   blocking traffic between them.
  */
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
   type ClosedLinks,
@@ -13,8 +12,8 @@ import {
 } from '../../engine/network/blocked-forwarding.ts'
 import type { Kernel, KernelView } from '../../engine/network/kernel.ts'
 import { choosePool, gatewayOf, isFree, poolOf } from '../../engine/network/pool.ts'
+import { findJsonFile } from '../../lib/io/json-file.ts'
 import { replaceFile } from '../../lib/io/safe-file.ts'
-import { Fields } from '../../lib/json/json-fields.ts'
 
 const STORED_FILE = 'network.json'
 
@@ -66,8 +65,7 @@ export async function createStored(
 }
 
 function readStored({ stateDirectory }: StoreOptions): StoredNetwork | undefined {
-  try {
-    const fields = new Fields(JSON.parse(readFileSync(join(stateDirectory, STORED_FILE), 'utf8')))
+  return findJsonFile(join(stateDirectory, STORED_FILE), (fields) => {
     const closedLinks = fields.has('closedLinks')
       ? fields.object('closedLinks', (closed) => ({
           links: closed.texts('links'),
@@ -75,9 +73,7 @@ function readStored({ stateDirectory }: StoreOptions): StoredNetwork | undefined
         }))
       : NONE_CLOSED
     return { pool: fields.text('pool'), closedLinks }
-  } catch {
-    return undefined
-  }
+  })
 }
 
 function writeStored({ stateDirectory }: StoreOptions, place: StoredNetwork): void {

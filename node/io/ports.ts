@@ -3,6 +3,7 @@
  * program is using the port, the message names that program, provided that this process has
  * permission to see it.
  */
+import { once } from 'node:events'
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { SwarmError } from '../../lib/errors.ts'
@@ -21,11 +22,8 @@ type Listener = { readonly local: string; readonly inode: string }
 export async function requirePorts(addresses: readonly Address[]): Promise<void> {
   for (const address of addresses) {
     const server = createServer()
-    await new Promise<void>((resolve, reject) => {
-      server.once('error', (error) => {
-        explainListenError(error, address).then(reject, reject)
-      })
-      server.listen(address, resolve)
+    await once(server.listen(address), 'listening').catch(async (error: Error) => {
+      throw await explainListenError(error, address)
     })
     await new Promise((resolve) => server.close(resolve))
   }

@@ -4,6 +4,7 @@
  * stale socket file with no listener, and the next daemon removes the file.
  */
 
+import { once } from 'node:events'
 import { rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
@@ -17,10 +18,7 @@ export async function lockStateDirectory(directory: string): Promise<void> {
     throw new SwarmError('failed-precondition', `another daemon runs with --state-dir ${directory}`)
   rmSync(path, { force: true })
   const server = createServer((socket) => socket.end())
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen(path, resolve)
-  })
+  await once(server.listen(path), 'listening')
   // The server emits an error if it runs out of file descriptors while accepting a connection.
   // Ignore the error: the server keeps listening, so the directory stays locked.
   server.on('error', () => undefined)

@@ -5,6 +5,7 @@
  * out are closed. `handshake-queue.ts` decides which connection goes next, and which are dropped
  * under overload.
  */
+import { once } from 'node:events'
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
 import type { Log } from '../../lib/log.ts'
@@ -84,15 +85,11 @@ export class TlsGate {
   /** Starts listening and resolves with the port number. */
   async listen({ host, port }: Address): Promise<number> {
     const listener = this.#listener
-    await new Promise<void>((resolve, reject) => {
-      listener.once('error', (error) => {
-        explainListenError(error, { host, port }).then(reject, reject)
-      })
-      listener.listen({ host, port, backlog: BACKLOG }, () => {
-        listener.removeAllListeners('error')
-        resolve()
-      })
-    })
+    await once(listener.listen({ host, port, backlog: BACKLOG }), 'listening').catch(
+      async (error: Error) => {
+        throw await explainListenError(error, { host, port })
+      },
+    )
     // Accepting a connection can fail when the process has too many open files. Only log the error,
     // because existing connections are not affected.
     listener.on('error', (error) => {

@@ -12,7 +12,6 @@ import { once } from 'node:events'
 import { closeSync, openSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { inNamespace } from '../../engine/network/command.ts'
 import {
   CONFIG_FILE,
@@ -29,6 +28,7 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import { tryConnect } from '../io/try-connect.ts'
 import type { HostPaths } from './host-paths.ts'
 import {
+  endProcess,
   identityOf,
   isAlive,
   type ProcessIdentity,
@@ -40,7 +40,6 @@ import { rotateLog } from './rotate-log.ts'
 const CHECK_MS = 250
 const ANSWER_MS = 2_000
 const RETRY_MS = 1_000
-const STOP_TIMEOUT_MS = 5_000
 const LOG_BYTES_MAX: number = 1024 * 1024
 const ACCESS_LOG_BYTES_MAX: number = 20 * 1024 * 1024
 const BACKLOG = 4_096
@@ -102,7 +101,8 @@ export class Haproxy {
         started?.namespaceInode === findNamespaceInode(place.namespace) &&
         this.ports.join() === [place.httpPort, place.httpsPort].join()
       if (isSame && isAlive(started.master)) return
-      await this.#kill()
+      // The workers end with their master.
+      await endProcess(this.#started?.master)
       await this.#spawn(place)
       this.#watch(RETRY_MS)
     })
@@ -111,7 +111,7 @@ export class Haproxy {
   /** Ends HAProxy, and removes its files, which include the keys. */
   stop(): Promise<void> {
     return this.#lock.run('', async () => {
-      await this.#kill()
+      await endProcess(this.#started?.master)
       this.#started = undefined
       rmSync(this.#paths.routerDirectory, { recursive: true, force: true })
     })
@@ -136,16 +136,6 @@ export class Haproxy {
       this.#log.error({ error }, 'could not restart HAProxy or rotate its logs')
     }
     this.#watch(hasEnded ? RETRY_MS : CHECK_MS)
-  }
-
-  /** The workers end with their master. */
-  async #kill(): Promise<void> {
-    const master = this.#started?.master
-    if (master === undefined || !isAlive(master)) return
-    process.kill(master.pid, 'SIGTERM')
-    const deadline = performance.now() + STOP_TIMEOUT_MS
-    while (isAlive(master) && performance.now() < deadline) await delay(20)
-    if (isAlive(master)) process.kill(-master.pid, 'SIGKILL')
   }
 
   async #spawn(place: RouterPlace): Promise<void> {

@@ -7,6 +7,7 @@
  * support SCTP.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
+import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { ALL_IPV6 } from '../../engine/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -22,6 +23,7 @@ const CONNECTIONS_MAX = 1_024
 const KEEPALIVE_MS = 10_000
 /** The IPv6 wildcard address. A socket bound to it also receives IPv4 traffic. */
 const ANY_ADDRESS = '::'
+const NO_IPV6 = ['EAFNOSUPPORT', 'EADDRNOTAVAIL']
 
 type Listener = { readonly publishedPort: number; readonly close: () => void }
 
@@ -147,7 +149,7 @@ async function openTcp(
     else joinSockets(socket, onward, sockets)
   })
   server.maxConnections = CONNECTIONS_MAX
-  const publishedPort = await listenOn(server, port, address)
+  const publishedPort = await bindOn(port, address, NO_IPV6, (at) => listen(server, port, at))
   const close = (): void => {
     server.close()
     // Keepalive ends the connections whose task or client has vanished.
@@ -177,34 +179,29 @@ function joinSockets(left: Socket, right: Socket, sockets: Set<Socket>): void {
 }
 
 /**
- * Starts listening and returns the port number. If the kernel lacks IPv6, the wildcard address `::`
- * falls back to 0.0.0.0.
+ * Calls `bind` with the address. If the kernel lacks IPv6, which it reports with one of `codes`,
+ * the wildcard address `::` falls back to 0.0.0.0.
  */
-async function listenOn(server: Server, port: HostPort, address: string): Promise<number> {
+async function bindOn<T>(
+  port: HostPort,
+  address: string,
+  codes: readonly string[],
+  bind: (address: string) => Promise<T>,
+): Promise<T> {
   try {
-    return await listen(server, port, address)
+    return await bind(address)
   } catch (error) {
-    const isWithoutIpv6 =
-      address === ANY_ADDRESS && ['EAFNOSUPPORT', 'EADDRNOTAVAIL'].includes(systemCodeOf(error))
-    if (!isWithoutIpv6) throw newBindError(port, error)
-  }
-  try {
-    return await listen(server, port, '0.0.0.0')
-  } catch (error) {
-    throw newBindError(port, error)
+    if (address !== ANY_ADDRESS || !codes.includes(systemCodeOf(error)))
+      throw newBindError(port, error)
+    return bindOn(port, '0.0.0.0', codes, bind)
   }
 }
 
-function listen(server: Server, port: HostPort, host: string): Promise<number> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ port: port.publishedPort, host, ipv6Only: host === ALL_IPV6 }, () => {
-      server.off('error', reject)
-      server.on('error', ignore)
-      const address = server.address()
-      resolve(typeof address === 'object' && address !== null ? address.port : port.publishedPort)
-    })
-  })
+async function listen(server: Server, port: HostPort, host: string): Promise<number> {
+  server.listen({ port: port.publishedPort, host, ipv6Only: host === ALL_IPV6 })
+  await once(server, 'listening')
+  const address = server.on('error', ignore).address()
+  return typeof address === 'object' && address !== null ? address.port : port.publishedPort
 }
 
 async function openUdp(
@@ -212,18 +209,7 @@ async function openUdp(
   address: string,
   choose: Parameters<typeof proxyDatagrams>[1],
 ): Promise<Listener> {
-  let socket: UdpSocket
-  try {
-    socket = await bindUdp(port, address)
-  } catch (error) {
-    const isWithoutIpv6 =
-      address === ANY_ADDRESS &&
-      ['EAFNOSUPPORT', 'EADDRNOTAVAIL', 'EINVAL'].includes(systemCodeOf(error))
-    if (!isWithoutIpv6) throw newBindError(port, error)
-    socket = await bindUdp(port, '0.0.0.0').catch((cause: unknown) => {
-      throw newBindError(port, cause)
-    })
-  }
+  const socket = await bindOn(port, address, [...NO_IPV6, 'EINVAL'], (at) => bindUdp(port, at))
   const forgetCallers = proxyDatagrams(socket, choose)
   const close = (): void => {
     socket.close()
@@ -232,19 +218,13 @@ async function openUdp(
   return { publishedPort: socket.address().port, close }
 }
 
-function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
+async function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
   const socket = createSocket({
     type: address.includes(':') ? 'udp6' : 'udp4',
     ipv6Only: address === ALL_IPV6,
   })
-  return new Promise((resolve, reject) => {
-    socket.once('error', reject)
-    socket.bind(port.publishedPort, address, () => {
-      socket.off('error', reject)
-      socket.on('error', ignore)
-      resolve(socket)
-    })
-  })
+  await once(socket.bind(port.publishedPort, address), 'listening')
+  return socket.on('error', ignore)
 }
 
 /**

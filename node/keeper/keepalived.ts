@@ -5,20 +5,9 @@
  * relay of `engine/router/vrrp-relay.ts` runs beside keepalived, and outlives the keeper too.
  */
 import { spawn } from 'node:child_process'
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { tableName } from '../../engine/network/names.ts'
 import {
   type FloatingPlace,
@@ -34,10 +23,12 @@ import { messageOf } from '../../lib/errors.ts'
 import { findJsonFile } from '../../lib/io/json-file.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { readText } from '../../lib/io/read-text.ts'
+import { replaceFile } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CommandRunner } from './command-runner.ts'
 import type { HostPaths } from './host-paths.ts'
 import {
+  endProcess,
   identityOf,
   isAlive,
   type ProcessIdentity,
@@ -51,7 +42,6 @@ const CHECK_MS = 250
 const RETRY_MS = 2_000
 /** Another program may flush the firewall. */
 const RULES_MS = 30_000
-const STOP_TIMEOUT_MS = 5_000
 const COMMAND_MS = 20_000
 const LOG_BYTES_MAX: number = 1024 * 1024
 const SAID_LENGTH_MAX = 300
@@ -189,7 +179,7 @@ export class Keepalived {
   }
 
   async #stopRelay(): Promise<void> {
-    await end(this.#relay)
+    await endProcess(this.#relay)
     rmSync(this.#pathOf('relay.json'), { force: true })
     this.#relay = undefined
     this.#relayStartMs = 0
@@ -216,7 +206,7 @@ export class Keepalived {
   async #stop(): Promise<void> {
     const place = this.#place
     if (place === undefined) return
-    await end(this.#process)
+    await endProcess(this.#process)
     await this.#dropAddress(place)
     await this.#setRules(undefined, Number.POSITIVE_INFINITY)
     // The relay ends last, so that it passes keepalived's farewell on.
@@ -286,8 +276,7 @@ export class Keepalived {
     const path = this.#pathOf(name)
     const isSame = readText(path) === text
     mkdirSync(this.#options.paths.floatingDirectory, { recursive: true, mode: 0o700 })
-    writeFileSync(`${path}.new`, text, { mode: 0o600 })
-    renameSync(`${path}.new`, path)
+    replaceFile(path, text)
     this.#written.set(name, text)
     return !isSame
   }
@@ -295,14 +284,6 @@ export class Keepalived {
   #pathOf(name: string): string {
     return join(this.#options.paths.floatingDirectory, name)
   }
-}
-
-async function end(running: ProcessIdentity | undefined): Promise<void> {
-  if (running === undefined || !isAlive(running)) return
-  process.kill(running.pid, 'SIGTERM')
-  const untilMs = performance.now() + STOP_TIMEOUT_MS
-  while (isAlive(running) && performance.now() < untilMs) await delay(20)
-  if (isAlive(running)) process.kill(-running.pid, 'SIGKILL')
 }
 
 function hasAddress(wanted: string): boolean {

@@ -18,7 +18,6 @@ import {
   mkdirSync,
   openSync,
   readdirSync,
-  readFileSync,
   readSync,
   rmSync,
   statSync,
@@ -34,12 +33,12 @@ import {
   LOG_PIECE_BYTES,
   LOG_TAIL_BYTES,
   logFileName,
-  parseLogFileName,
+  parseLogFileNames,
 } from '../../engine/logs/log-file.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
+import { findJsonFile } from '../../lib/io/json-file.ts'
 import { sleepSync } from '../../lib/io/sleep-sync.ts'
-import { Fields } from '../../lib/json/json-fields.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { LOG_LIMITS, type LogLimits } from '../../rules/log-driver.ts'
@@ -261,11 +260,7 @@ export class LogCollector {
   }
 
   #readLimits(taskId: string): LogLimits {
-    try {
-      return readLogLimits(new Fields(JSON.parse(readFileSync(this.#limitsPath(taskId), 'utf8'))))
-    } catch {
-      return LOG_LIMITS
-    }
+    return findJsonFile(this.#limitsPath(taskId), readLogLimits) ?? LOG_LIMITS
   }
 
   /**
@@ -504,12 +499,7 @@ function beginPause(pipe: Pipe, sizeBytes: number): void {
  */
 function listLogFiles(directory: string): readonly number[] {
   if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) return []
-  const indexes = readdirSync(directory)
-    .map(parseLogFileName)
-    .filter((index) => index !== undefined)
-  // Remove duplicates. While a log file is being compressed, the original and the compressed copy
-  // have the same number in their names.
-  return [...new Set(indexes)].sort((a, b) => a - b)
+  return parseLogFileNames(readdirSync(directory))
 }
 
 function sizeOf(directory: string, index: number): number {

@@ -3,7 +3,8 @@
  * first. Child processes inherit the protection, so it must be taken from every process of a task.
  * A container gets its own score from its OCI spec.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
+import { readText } from '../../lib/io/read-text.ts'
 
 /** The systemd units set the same score. */
 export const OOM_SCORE_ADJ = -500
@@ -11,7 +12,7 @@ const PATH = '/proc/self/oom_score_adj'
 
 /** Lowers the OOM score of this process, unless the operator has set a lower one. */
 export function protectFromOomKiller(path: string = PATH): void {
-  if (readScore(path) > OOM_SCORE_ADJ) writeScore(path, OOM_SCORE_ADJ)
+  if (Number(readText(path)) > OOM_SCORE_ADJ) writeScore(path, OOM_SCORE_ADJ)
 }
 
 /**
@@ -19,20 +20,12 @@ export function protectFromOomKiller(path: string = PATH): void {
  * have that score from their first moment.
  */
 export function withoutOomProtection<T>(start: () => T): T {
-  const score = readScore(PATH)
+  const score = Number(readText(PATH))
   writeScore(PATH, 0)
   try {
     return start()
   } finally {
     writeScore(PATH, score)
-  }
-}
-
-function readScore(path: string): number {
-  try {
-    return Number(readFileSync(path, 'utf8'))
-  } catch {
-    return 0
   }
 }
 

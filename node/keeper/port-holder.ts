@@ -6,6 +6,7 @@
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { findJsonFile } from '../../lib/io/json-file.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { replaceFile } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
 import { HeldPort } from './held-port.ts'
@@ -17,11 +18,8 @@ export class PortHolder {
   readonly #directory: string
   readonly #log: Log
   readonly #tasks: Map<string, readonly HeldPort[]> = new Map()
-  /**
-   * For each task, a promise for the latest request to open or close its ports. New requests are
-   * chained onto the promise, so that they run one at a time per task.
-   */
-  readonly #queues: Map<string, Promise<unknown>> = new Map()
+  /** Runs the requests that open or close the ports of a task one at a time. */
+  readonly #lock = new KeyedLock()
 
   constructor(directory: string, log: Log) {
     this.#directory = directory
@@ -43,7 +41,7 @@ export class PortHolder {
    * `already-exists`, naming the port.
    */
   open(request: TaskPorts): Promise<readonly HostPort[]> {
-    return this.#runLocked(request.taskId, async () => {
+    return this.#lock.run(request.taskId, async () => {
       const ports = await this.#open(request)
       this.#save({ ...request, ports })
       return ports
@@ -52,11 +50,10 @@ export class PortHolder {
 
   /** Closes the task's ports. Existing TCP connections stay open. */
   close(taskId: string): Promise<void> {
-    return this.#runLocked(taskId, () => {
+    return this.#lock.run(taskId, async () => {
       rmSync(join(this.#directory, `${taskId}.json`), { force: true })
       this.#closeAll(this.#tasks.get(taskId) ?? [])
       this.#tasks.delete(taskId)
-      return Promise.resolve()
     })
   }
 
@@ -92,7 +89,7 @@ export class PortHolder {
       return
     }
     try {
-      await this.#runLocked(request.taskId, () => this.#open(request))
+      await this.#lock.run(request.taskId, () => this.#open(request))
     } catch (error) {
       // Binding the published port has failed, probably because another program took the port while
       // this process was down. Most connections still reach the task through the kernel's NAT
@@ -119,16 +116,5 @@ export class PortHolder {
 
   #closeAll(ports: readonly HeldPort[]): void {
     for (const port of ports) port.close()
-  }
-
-  async #runLocked<T>(taskId: string, work: () => Promise<T>): Promise<T> {
-    const before = this.#queues.get(taskId) ?? Promise.resolve()
-    const turn = before.then(work, work)
-    this.#queues.set(taskId, turn)
-    try {
-      return await turn
-    } finally {
-      if (this.#queues.get(taskId) === turn) this.#queues.delete(taskId)
-    }
   }
 }

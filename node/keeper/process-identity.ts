@@ -4,8 +4,12 @@
  * /proc, only the PID is compared.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import { setTimeout as delay } from 'node:timers/promises'
+import { readText } from '../../lib/io/read-text.ts'
 import type { Fields } from '../../lib/json/json-fields.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
+
+const STOP_TIMEOUT_MS = 5_000
 
 export type ProcessIdentity = {
   readonly pid: number
@@ -42,6 +46,15 @@ export function isAlive(identity: ProcessIdentity): boolean {
   return stat === undefined || (stat.startTime === identity.startTime && !stat.hasEnded)
 }
 
+/** Asks the process to end. If it does not end in time, kills its whole group. */
+export async function endProcess(running: ProcessIdentity | undefined): Promise<void> {
+  if (running === undefined || !isAlive(running)) return
+  process.kill(running.pid, 'SIGTERM')
+  const untilMs = performance.now() + STOP_TIMEOUT_MS
+  while (isAlive(running) && performance.now() < untilMs) await delay(20)
+  if (isAlive(running)) process.kill(-running.pid, 'SIGKILL')
+}
+
 type Stat = { readonly hasEnded: boolean; readonly startTime: string }
 
 /**
@@ -49,12 +62,8 @@ type Stat = { readonly hasEnded: boolean; readonly startTime: string }
  * because the process name before it may contain spaces and parentheses.
  */
 function readStat(pid: number): Stat | undefined {
-  let text: string
-  try {
-    text = readFileSync(`/proc/${pid}/stat`, 'utf8')
-  } catch {
-    return undefined
-  }
+  const text = readText(`/proc/${pid}/stat`)
+  if (text === '') return undefined
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
   // The state is that of the first thread. Locks and ports stay taken until the last one has ended.
   const hasEnded = fields[0] === 'Z' && Number(fields[17]) <= 1

@@ -294,15 +294,11 @@ function listChildren(folder: string): readonly string[] {
  * Returns the session ID of the process. Returns undefined if the process is gone or is a zombie.
  */
 function sessionOf(pid: number): number | undefined {
-  try {
-    const text = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    // In `/proc/PID/stat`, the process name is in parentheses and can itself contain parentheses.
-    // So the other fields start after the last `)`.
-    const [state, , , session] = text.slice(text.lastIndexOf(')') + 2).split(' ')
-    return state === 'Z' ? undefined : Number(session)
-  } catch {
-    return undefined
-  }
+  const text = readText(`/proc/${pid}/stat`)
+  // In `/proc/PID/stat`, the process name is in parentheses and can itself contain parentheses.
+  // So the other fields start after the last `)`.
+  const [state, , , session] = text.slice(text.lastIndexOf(')') + 2).split(' ')
+  return text === '' || state === 'Z' ? undefined : Number(session)
 }
 
 function kill(pid: number): void {

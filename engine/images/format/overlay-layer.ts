@@ -16,6 +16,7 @@ import {
   padToBlocks,
   TAR_TYPES,
 } from '../../../lib/io/tar-header.ts'
+import { ByteReader } from './byte-reader.ts'
 
 const OPAQUE = 'SCHILY.xattr.trusted.overlay.opaque'
 
@@ -26,7 +27,7 @@ const OPAQUE = 'SCHILY.xattr.trusted.overlay.opaque'
 export async function* toLayer(
   archive: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void> {
-  const source = new Source(archive)
+  const source = new ByteReader(archive)
   let records: readonly Buffer[] = []
   for (;;) {
     const block = await source.take(BLOCK_BYTES)
@@ -50,7 +51,7 @@ export async function* toLayer(
     else {
       if (kept.length > 0) yield encodePaxEntry(kept)
       yield block
-      yield* source.pass(padToBlocks(Number(findPaxValue(records, 'size') ?? header.sizeBytes)))
+      yield* source.stream(padToBlocks(Number(findPaxValue(records, 'size') ?? header.sizeBytes)))
       if (kept.length < records.length) yield newWhiteout(`${name.replace(/\/$/, '')}/.wh..wh..opq`)
     }
     records = []
@@ -58,38 +59,6 @@ export async function* toLayer(
   // `tar` fills its last record with zeros, and exits only when they have been read.
   await source.take(Number.POSITIVE_INFINITY)
   yield encodeEnd()
-}
-
-/** Reads a stream in chunks of a requested length. */
-class Source {
-  readonly #chunks: AsyncIterator<Uint8Array>
-  #rest: Uint8Array = new Uint8Array()
-
-  constructor(chunks: AsyncIterable<Uint8Array>) {
-    this.#chunks = chunks[Symbol.asyncIterator]()
-  }
-
-  /** Returns the next `length` bytes. If the stream ends first, the result is shorter. */
-  async take(length: number): Promise<Buffer> {
-    const pieces: Uint8Array[] = []
-    for await (const piece of this.pass(length)) pieces.push(piece)
-    return Buffer.concat(pieces)
-  }
-
-  async *pass(length: number): AsyncGenerator<Uint8Array, void> {
-    let left = length
-    while (left > 0) {
-      if (this.#rest.length === 0) {
-        const next = await this.#chunks.next()
-        if (next.done === true) return
-        this.#rest = next.value
-      }
-      const piece = this.#rest.subarray(0, left)
-      this.#rest = this.#rest.subarray(piece.length)
-      left -= piece.length
-      yield piece
-    }
-  }
 }
 
 /**

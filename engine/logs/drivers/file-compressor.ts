@@ -9,7 +9,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
-import { COMPRESSED_SUFFIX, logFileName, parseLogFileName } from '../log-file.ts'
+import { COMPRESSED_SUFFIX, logFileName, parseLogFileNames } from '../log-file.ts'
 
 /**
  * Compresses all log files except the newest, and removes the oldest if there are more than
@@ -17,9 +17,7 @@ import { COMPRESSED_SUFFIX, logFileName, parseLogFileName } from '../log-file.ts
  */
 export async function compressFullFiles(folder: string, fileCount: number): Promise<boolean> {
   if (!existsSync(folder)) return false
-  const indexes = [...new Set(readdirSync(folder).map(parseLogFileName))]
-    .filter((index) => index !== undefined)
-    .sort((a, b) => a - b)
+  const indexes = parseLogFileNames(readdirSync(folder))
   for (const index of indexes.slice(0, -fileCount)) {
     const path = join(folder, logFileName(index))
     for (const each of [path, path + COMPRESSED_SUFFIX]) await rm(each, { force: true })

@@ -114,7 +114,7 @@ export class Shipment {
       this.#report(true)
       sender.close()
       this.#file.close()
-      await this.#files.close()
+      await this.#files[Symbol.asyncDispose]()
     }
   }
 

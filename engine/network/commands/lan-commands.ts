@@ -12,14 +12,7 @@ import { defined } from '../../../lib/assert.ts'
 import { withoutPrefixLength } from '../../../lib/cidr.ts'
 import { macOf } from '../../../lib/mac.ts'
 import type { LanLinkChange } from '../change.ts'
-import {
-  formatLinkAdd,
-  joinLines,
-  type NetworkCommand,
-  run,
-  runSysctls,
-  tryRun,
-} from '../command.ts'
+import { formatLinkAdd, type NetworkCommand, run, runIn, runSysctls, tryRun } from '../command.ts'
 import { formatSettingsMark, listLinkLocal, parseSettingsMark } from '../interface-settings.ts'
 import { findVlan, type LanLink } from '../lan.ts'
 import { taskLinkName } from '../names.ts'
@@ -44,18 +37,15 @@ export function addLanLink(change: LanLinkChange): readonly NetworkCommand[] {
     // Other machines might have cached a different MAC for the container's IP address. `arp_notify`
     // makes the new interface announce the MAC that the user chose.
     ...(settings?.macAddress ? [runSysctls(namespace, '1', [`ipv4/conf/${name}/arp_notify`])] : []),
-    run(
-      ['ip', '-n', namespace, '-batch', '-'],
-      joinLines([
-        `link set ${name} addrgenmode none`,
-        `address add ${address} brd + dev ${name}`,
-        ...listLinkLocal(settings).map(
-          (each) => `address add ${each} dev ${name}${each.includes(':') ? ' nodad' : ''}`,
-        ),
-        `link set ${name} up`,
-        ...(isWayOut ? [`route replace default via ${lan.gateway} dev ${name} src ${own}`] : []),
-      ]),
-    ),
+    runIn(namespace, [
+      `link set ${name} addrgenmode none`,
+      `address add ${address} brd + dev ${name}`,
+      ...listLinkLocal(settings).map(
+        (each) => `address add ${each} dev ${name}${each.includes(':') ? ' nodad' : ''}`,
+      ),
+      `link set ${name} up`,
+      ...(isWayOut ? [`route replace default via ${lan.gateway} dev ${name} src ${own}`] : []),
+    ]),
   ]
 }
 

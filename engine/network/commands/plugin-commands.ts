@@ -3,7 +3,7 @@
  * interface on the host, and these commands move it into the container and back.
  */
 import type { PluginEndpoint, PluginLink, PluginRoute } from '../../../proto/gen/network-plugins.ts'
-import { joinLines, type RunCommand, run, runSysctls, tryRun } from '../command.ts'
+import { type RunCommand, run, runIn, runSysctls, tryRun } from '../command.ts'
 import { isOnLan } from '../lan.ts'
 import type { TaskLink } from '../task-link.ts'
 import { REPLY_ROUTES } from './commands.ts'
@@ -85,8 +85,4 @@ export function setPluginRoutes(
       ...listRoutes(({ nextHop }) => nextHop !== ''),
     ]),
   ].filter(({ input }) => input !== '\n')
-}
-
-function runIn(namespace: string, lines: readonly string[]): RunCommand {
-  return run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines))
 }

@@ -17,11 +17,11 @@ import type { EndpointsChange, NetworkChange, PresentLink, SegmentLinkChange } f
 import {
   disableIpv6,
   formatLinkAdd,
-  joinLines,
   type NetworkCommand,
   type RunCommand,
   run,
   runBatch,
+  runIn,
   runSysctls,
   tryRun,
 } from '../command.ts'
@@ -218,11 +218,7 @@ export function formatSegmentTaskSide(
       ({ taskId, network }) => isStandaloneId(taskId) && !network.addresses.join().includes(':'),
     )
     .map(({ network }) => disableIpv6(namespace, nameOf(network)))
-  return [
-    run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines)),
-    ...withoutIpv6,
-    ...settings,
-  ]
+  return [runIn(namespace, lines), ...withoutIpv6, ...settings]
 }
 
 function nameOf({ place, options }: SegmentLink): string {

@@ -9,11 +9,11 @@
  * `node/host/diagnosis.ts` reads the kernel's configuration.
  */
 import { withoutPrefixLength } from '../../../lib/cidr.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { macOf } from '../../../lib/mac.ts'
 import type {
   HeldEndpoint,
   HeldNetwork,
-  HeldVirtualIp,
   TableDifference,
 } from '../../../proto/gen/container-streams.ts'
 import { findNodeAddr, type Segment } from '../segment.ts'
@@ -67,8 +67,14 @@ export function compareNetwork(state: NetworkState): HeldNetwork {
   return {
     networkId,
     name,
-    endpoints: mergeEndpoints(locations.agent, locations.kernel),
-    virtualIps: mergeVirtualIps(agentIps, kernelIps ?? new Map()),
+    endpoints: merge(locations.agent, locations.kernel).map(({ entry, ...held }) => ({
+      ...held,
+      ...entry,
+    })),
+    virtualIps: merge(agentIps, kernelIps ?? new Map()).map(({ entry, ...held }) => ({
+      ...held,
+      backends: entry,
+    })),
     differences: [
       ...diffEntries(false, tableEntries(wanted), tableEntries(table)),
       ...diffEntries(true, kernelEntries(planned, ownAddr), kernelEntries(found, ownAddr)),
@@ -190,34 +196,16 @@ function diffEntries(kernel: boolean, wanted: Entries, held: Entries): readonly 
   })
 }
 
-function mergeEndpoints(agent: Locations, kernel: Locations): readonly HeldEndpoint[] {
-  const isSame = (left: Location | undefined, right: Location): boolean =>
-    left?.mac === right.mac && left.nodeAddr === right.nodeAddr
+function merge<Entry>(agent: ReadonlyMap<string, Entry>, kernel: ReadonlyMap<string, Entry>) {
   return [
-    ...[...agent].map(([address, location]) => ({
+    ...[...agent].map(([address, entry]) => ({
       address,
-      ...location,
+      entry,
       agent: true,
-      kernel: isSame(kernel.get(address), location),
+      kernel: isEqual(kernel.get(address), entry),
     })),
     ...[...kernel]
-      .filter(([address, location]) => !isSame(agent.get(address), location))
-      .map(([address, location]) => ({ address, ...location, agent: false, kernel: true })),
-  ]
-}
-
-function mergeVirtualIps(agent: VirtualIps, kernel: VirtualIps): readonly HeldVirtualIp[] {
-  const isSame = (left: readonly string[] | undefined, right: readonly string[]): boolean =>
-    left?.join() === right.join()
-  return [
-    ...[...agent].map(([address, backends]) => ({
-      address,
-      backends,
-      agent: true,
-      kernel: isSame(kernel.get(address), backends),
-    })),
-    ...[...kernel]
-      .filter(([address, backends]) => !isSame(agent.get(address), backends))
-      .map(([address, backends]) => ({ address, backends, agent: false, kernel: true })),
+      .filter(([address, entry]) => !isEqual(agent.get(address), entry))
+      .map(([address, entry]) => ({ address, entry, agent: false, kernel: true })),
   ]
 }

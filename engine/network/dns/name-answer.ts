@@ -22,6 +22,9 @@ export type Question = {
   readonly type: NameRecord['type'] | 'other'
 }
 
+/** A question in lowercase, with its asker and the networks that the asker is on. */
+type Lookup = Question & { readonly asker: DnsClient; readonly networks: readonly NamedNetwork[] }
+
 export type NameRecord =
   | AddressRecord
   | { readonly type: 'PTR'; readonly name: string }
@@ -105,24 +108,20 @@ export function answerName(
     .filter((network) => network !== undefined)
   const searched = withoutDomain(question.name.toLowerCase(), SEARCH_DOMAIN)
   const name = searched ?? question.name.toLowerCase()
+  const lookup = { networks, asker, name, type: question.type }
   const known =
-    answerHost(networks, asker, name, question.type) ??
-    answerTasks(networks, asker, name, question.type) ??
-    answerService(networks, asker, name, question.type) ??
-    answerReverse(networks, name, question.type) ??
+    answerHost(lookup) ??
+    answerTasks(lookup) ??
+    answerService(lookup) ??
+    answerReverse(lookup) ??
     // Host names come last, so that a task cannot attract the traffic of another service.
-    answerHostname(networks, asker, name, question.type)
+    answerHostname(lookup)
   if (known?.kind === 'records') return { ...known, records: shuffle(known.records, random) }
   if (searched !== undefined) return known ?? { kind: 'nxdomain' }
   return known ?? { kind: asker.isInternal ? 'refused' : 'forward' }
 }
 
-function answerHost(
-  networks: readonly NamedNetwork[],
-  asker: DnsClient,
-  name: string,
-  type: Question['type'],
-): NameAnswer | undefined {
+function answerHost({ networks, asker, name, type }: Lookup): NameAnswer | undefined {
   const links = (asker.links ?? []).map((link) => link.toLowerCase().split(':'))
   const [found] = [...links.filter(([, alias]) => alias === name), [name]]
     .map(([target = '']) => findOwnFirst(networks, asker, target, 'addresses'))
@@ -143,12 +142,7 @@ function findStarting(
   return tasks?.flatMap(({ addresses }) => addresses.map(newRecord))
 }
 
-function answerHostname(
-  networks: readonly NamedNetwork[],
-  asker: DnsClient,
-  name: string,
-  type: Question['type'],
-): NameAnswer | undefined {
+function answerHostname({ networks, asker, name, type }: Lookup): NameAnswer | undefined {
   const found = findOwnFirst(networks, asker, name, 'hostnames')
   const records = found?.network.hostnames.get(found.name)
   return records && { kind: 'records', records: records.filter((record) => record.type === type) }
@@ -162,12 +156,7 @@ function answerHostname(
  * Exception: for queries from `web`'s own tasks, `tasks.web` behaves like `started.web`. This lets
  * the members of a database cluster find each other before they are healthy.
  */
-function answerTasks(
-  networks: readonly NamedNetwork[],
-  asker: DnsClient,
-  name: string,
-  type: Question['type'],
-): NameAnswer | undefined {
+function answerTasks({ networks, asker, name, type }: Lookup): NameAnswer | undefined {
   const [, which, serviceName] = TASKS_NAME.exec(name) ?? []
   if (serviceName === undefined) return undefined
   const found = findOwnFirst(networks, asker, serviceName, 'services')
@@ -185,12 +174,7 @@ function answerTasks(
  * Answers an SRV query. For example, the answer to `_http._tcp.web` lists the tasks of service
  * `web`, with the port number that the service has named "http".
  */
-function answerService(
-  networks: readonly NamedNetwork[],
-  asker: DnsClient,
-  name: string,
-  type: Question['type'],
-): NameAnswer | undefined {
+function answerService({ networks, asker, name, type }: Lookup): NameAnswer | undefined {
   const [, portName, protocol, serviceName] = SERVICE_NAME.exec(name) ?? []
   if (serviceName === undefined) return undefined
   const found = findOwnFirst(networks, asker, serviceName, 'services')
@@ -216,11 +200,7 @@ function answerService(
   }
 }
 
-function answerReverse(
-  networks: readonly NamedNetwork[],
-  name: string,
-  type: Question['type'],
-): NameAnswer | undefined {
+function answerReverse({ networks, name, type }: Lookup): NameAnswer | undefined {
   const address = parseReverseName(name)
   if (address === undefined) return undefined
   const network = networks.find(({ subnets }) =>

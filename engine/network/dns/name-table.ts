@@ -6,6 +6,7 @@
  */
 
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
 import type { PortProtocol } from '../../../proto/gen/types.ts'
 import { areAllInternal } from '../../../rules/data/closed-network.ts'
@@ -196,9 +197,7 @@ function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, read
   const found = new Map<string, readonly NamedPort[]>()
   for (const service of tables.flatMap((table) => [...table.services.values()])) {
     const known = found.get(service.id) ?? []
-    const others = namedPorts(service).filter(
-      (port) => !known.some((each) => isSamePort(each, port)),
-    )
+    const others = namedPorts(service).filter((port) => !known.some((each) => isEqual(each, port)))
     found.set(service.id, [...known, ...others])
   }
   return found
@@ -208,12 +207,4 @@ function namedPorts({ ports }: NetworkService): readonly NamedPort[] {
   return ports
     .filter((port) => port.name !== '')
     .map(({ name, protocol, targetPort }) => ({ name, protocol, targetPort }))
-}
-
-function isSamePort(left: NamedPort, right: NamedPort): boolean {
-  return (
-    left.name === right.name &&
-    left.protocol === right.protocol &&
-    left.targetPort === right.targetPort
-  )
 }

@@ -9,6 +9,7 @@ import type {
   RouterChange,
   RouterSettings,
 } from '../../../proto/gen/routes.ts'
+import { changeMap } from './table-changes.ts'
 
 export type RouteTable = {
   readonly settings: RouterSettings
@@ -26,19 +27,7 @@ export function changeRouteTable(
   if (settings === undefined) return undefined
   return {
     settings,
-    services: changeEntries(before?.services, change.services, change.removedIds),
-    certificates: changeEntries(before?.certificates, change.certificates, change.removedIds),
+    services: changeMap(before?.services, change.services, change.removedIds),
+    certificates: changeMap(before?.certificates, change.certificates, change.removedIds),
   }
-}
-
-function changeEntries<T extends { readonly id: string }>(
-  before: ReadonlyMap<string, T> | undefined,
-  changed: readonly T[],
-  removedIds: readonly string[],
-): ReadonlyMap<string, T> {
-  if (before !== undefined && changed.length + removedIds.length === 0) return before
-  const entries = new Map(before)
-  for (const id of removedIds) entries.delete(id)
-  for (const entry of changed) entries.set(entry.id, entry)
-  return entries
 }

@@ -5,6 +5,7 @@
  * if the task is allowed external access. Queries from unknown addresses are dropped.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
+import { once } from 'node:events'
 import { createServer, type Server, type Socket } from 'node:net'
 import { answerName, type Names } from '../../../engine/network/dns/name-answer.ts'
 import type { DnsClient } from '../../../engine/network/dns/name-table.ts'
@@ -84,7 +85,7 @@ export class NameServer {
     }
   }
 
-  #bindUdp(address: string, port: number): Promise<UdpSocket> {
+  async #bindUdp(address: string, port: number): Promise<UdpSocket> {
     const socket = createSocket('udp4')
     socket.on('message', (message, from) => {
       void this.#answer(message, { address: from.address, transport: 'udp' }).then((answer) => {
@@ -92,25 +93,15 @@ export class NameServer {
         socket.send(answer, from.port, from.address, ignore)
       })
     })
-    return new Promise((resolve, reject) => {
-      socket.once('error', reject)
-      socket.bind({ address, port, exclusive: true }, () => {
-        socket.on('error', ignore)
-        resolve(socket)
-      })
-    })
+    await once(socket.bind({ address, port, exclusive: true }), 'listening')
+    return socket.on('error', ignore)
   }
 
-  #listenTcp(address: string, port: number): Promise<Server> {
+  async #listenTcp(address: string, port: number): Promise<Server> {
     const server = createServer((socket) => this.#accept(socket))
     server.maxConnections = CONNECTIONS_MAX
-    return new Promise((resolve, reject) => {
-      server.once('error', reject)
-      server.listen({ host: address, port, exclusive: true }, () => {
-        server.on('error', ignore)
-        resolve(server)
-      })
-    })
+    await once(server.listen({ host: address, port, exclusive: true }), 'listening')
+    return server.on('error', ignore)
   }
 
   #accept(socket: Socket): void {

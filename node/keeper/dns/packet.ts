@@ -264,18 +264,7 @@ function encodeName(name: string): readonly number[] {
 }
 
 function nameType(type: number): Question['type'] {
-  switch (type) {
-    case TYPES.A:
-      return 'A'
-    case TYPES.AAAA:
-      return 'AAAA'
-    case TYPES.PTR:
-      return 'PTR'
-    case TYPES.SRV:
-      return 'SRV'
-    default:
-      return 'other'
-  }
+  return (['A', 'AAAA', 'PTR', 'SRV'] as const).find((name) => TYPES[name] === type) ?? 'other'
 }
 
 function readCounts(message: Buffer): {
