@@ -3,7 +3,7 @@
 import { formatRequest } from '../data/api.js'
 import { useNewestRows } from '../data/newest-rows.js'
 import { html } from '../html.js'
-import { Ago, Badge, Command } from '../widgets/basics.js'
+import { Command } from '../widgets/basics.js'
 import { LiveTable } from '../widgets/live-table.js'
 import { table } from '../widgets/table.js'
 
@@ -51,12 +51,7 @@ function showRows(rows) {
     hasFilter: true,
     columns: [
       { title: 'User', width: 12, value: ({ User }) => User },
-      {
-        title: 'Result',
-        width: 10,
-        value: ({ Result }) => Result,
-        show: ({ Result }) => html`<${Badge} tone=${TONES[Result]} word=${Result} />`,
-      },
+      { title: 'Result', width: 10, status: ({ Result: word }) => ({ tone: TONES[word], word }) },
       { title: 'Object', width: 18, value: (row) => row.Object },
       {
         title: 'Action',
@@ -65,12 +60,7 @@ function showRows(rows) {
           html`<code>${row.Action} ${row.Command ?? row.Port}</code><p class="muted">${[row.Job && `job ${row.Job}`, row.Person && `person ${row.Person}`, row.Reason].filter(Boolean).join(': ')}</p>`,
       },
       { title: 'From', width: 15, value: ({ From }) => From },
-      {
-        title: 'Time',
-        width: 11,
-        value: ({ timeMs }) => timeMs,
-        show: ({ timeMs }) => html`<${Ago} ms=${timeMs} />`,
-      },
+      { title: 'Time', width: 11, timeMs: ({ timeMs }) => timeMs },
     ],
   })
 }

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { formatDuration } from '../model/format.js'
-import { Ago } from '../widgets/basics.js'
+import { showAge } from '../widgets/basics.js'
 import { Section } from '../widgets/details.js'
 import { DialogButton } from '../widgets/dialog.js'
 import { Field } from '../widgets/fields.js'
@@ -52,7 +52,7 @@ export function Autoscaling({ service }) {
           label: 'Decisions',
           rows,
           columns: [
-            { title: 'When', width: 16, show: ({ At }) => html`<${Ago} ms=${Date.parse(At)} />` },
+            { title: 'When', width: 16, show: ({ At }) => showAge(At) },
             { title: 'Decision', show: ({ Message }) => Message },
           ],
         })

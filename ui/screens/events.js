@@ -5,7 +5,7 @@ import { html } from '../html.js'
 import { pathOf } from '../model/cluster-state.js'
 import { describeEvent } from '../model/events.js'
 import { href, readQuery } from '../router.js'
-import { Ago, Badge, Command, Heading } from '../widgets/basics.js'
+import { Command, Heading } from '../widgets/basics.js'
 import { nodeLink, Tabs } from '../widgets/details.js'
 import { QuerySelect } from '../widgets/fields.js'
 import { LiveTable } from '../widgets/live-table.js'
@@ -84,18 +84,8 @@ function showRows(state, rows) {
         value: ({ Type, Actor }) => `${Type} ${Actor.Attributes['name']}`,
         show: (row) => showObject(state, row),
       },
-      {
-        title: 'Event',
-        width: 16,
-        value: ({ word }) => word,
-        show: ({ tone, word }) => html`<${Badge} ...${{ tone, word }} />`,
-      },
-      {
-        title: 'Time',
-        width: 11,
-        value: ({ timeNano }) => timeNano,
-        show: ({ timeNano }) => html`<${Ago} ms=${timeNano / 1e6} />`,
-      },
+      { title: 'Event', width: 16, status: ({ tone, word }) => ({ tone, word }) },
+      { title: 'Time', width: 11, timeMs: ({ timeNano }) => timeNano / 1e6 },
       { title: 'Details', value: ({ details }) => details },
     ],
   })

@@ -4,7 +4,7 @@ import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
 import { plural } from '../model/format.js'
 import { roleOf, statusOfNode } from '../model/status.js'
-import { Badge, Heading, Meter } from '../widgets/basics.js'
+import { Heading, Meter } from '../widgets/basics.js'
 import { labelTags, nodeLink } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 
@@ -29,12 +29,7 @@ export function NodesScreen({ state }) {
       hasFilter: true,
       columns: [
         { title: 'Name', value: ({ Name }) => Name, show: ({ ID }) => nodeLink(state, ID) },
-        {
-          title: 'State',
-          width: 11,
-          value: (node) => statusOfNode(node).word,
-          show: (node) => html`<${Badge} ...${statusOfNode(node)} />`,
-        },
+        { title: 'State', width: 11, status: statusOfNode },
         { title: 'Role', width: 8, value: roleOf },
         {
           title: 'Address',

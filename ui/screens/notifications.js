@@ -4,7 +4,7 @@ import { ask, call } from '../data/api.js'
 import { isAdmin } from '../data/caller.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
-import { Ago, Badge, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
+import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
 import { ActionDialog, DialogButton, rowButton } from '../widgets/dialog.js'
 import { Checkbox, Field, SelectField, useForm } from '../widgets/fields.js'
 import { usePolled } from '../widgets/loading.js'
@@ -68,12 +68,7 @@ function showDestinations(rows, reload) {
         { title: 'Name', width: 12, value: ({ Name }) => Name },
         { title: 'To', value: ({ To, Server }) => To?.join(', ') ?? Server },
         { title: 'Gets', value: describeFilter },
-        {
-          title: 'State',
-          width: 10,
-          value: ({ State }) => State,
-          show: ({ State }) => html`<${Badge} tone=${TONES[State]} word=${State} />`,
-        },
+        { title: 'State', width: 10, status: ({ State: word }) => ({ tone: TONES[word], word }) },
         {
           title: 'Last message',
           value: ({ LastSentAt }) => LastSentAt ?? '',

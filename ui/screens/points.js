@@ -19,7 +19,7 @@ import {
   withBackups,
 } from '../model/points.js'
 import { href } from '../router.js'
-import { Ago, ErrorBox, Loading } from '../widgets/basics.js'
+import { Ago, ErrorBox, Loading, showAge } from '../widgets/basics.js'
 import { Section } from '../widgets/details.js'
 import { usePolled } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
@@ -230,7 +230,7 @@ function Entries({ subject, labels, showRevision, entries, volumeCount, mayGoBac
             : html`<span class=${isEvent(entry) ? 'event' : entry.IsRegular ? 'muted' : ''}>${KINDS[entry.Kind]}</span>`,
       },
       { title: 'Time', width: 14, show: ({ entry }) => formatShortTime(entry.At) },
-      { title: 'Age', width: 11, show: ({ entry }) => html`<${Ago} ms=${Date.parse(entry.At)} />` },
+      { title: 'Age', width: 11, show: ({ entry }) => showAge(entry.At) },
       { title: 'Details', show: showDetails },
       { title: '', width: 29, show: showActions },
     ],

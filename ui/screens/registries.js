@@ -5,7 +5,7 @@ import { html } from '../html.js'
 import { pathOf, sortByName } from '../model/cluster-state.js'
 import { listStacks } from '../model/stacks.js'
 import { href } from '../router.js'
-import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
+import { Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
 import { ActionDialog, DialogButton, rowButton } from '../widgets/dialog.js'
 import { Field, SelectField, useForm } from '../widgets/fields.js'
 import { usePolled } from '../widgets/loading.js'
@@ -84,12 +84,7 @@ function showLogins(state, logins, reload) {
                     (each) => html`<a class="tag" href=${href(...pathOf(each))}>${each.Name}</a>`,
                   ),
         },
-        {
-          title: 'Changed',
-          width: 10,
-          value: ({ ChangedAt }) => Date.parse(ChangedAt),
-          show: ({ ChangedAt }) => html`<${Ago} ms=${Date.parse(ChangedAt)} />`,
-        },
+        { title: 'Changed', width: 10, timeMs: ({ ChangedAt }) => Date.parse(ChangedAt) },
         {
           title: '',
           width: 12,

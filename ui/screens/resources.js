@@ -5,7 +5,7 @@ import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
 import { encodeBase64 } from '../model/format.js'
-import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
+import { Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
 import { Tabs } from '../widgets/details.js'
 import { ActionDialog, DialogButton, NoteDialog } from '../widgets/dialog.js'
 import { Field } from '../widgets/fields.js'
@@ -65,12 +65,7 @@ function Files({ state, kind }) {
       },
       users,
       { title: 'Version', width: 10, value: ({ Version }) => Version },
-      {
-        title: 'Updated',
-        width: 12,
-        value: ({ Updated }) => Updated,
-        show: ({ Updated }) => html`<${Ago} ms=${Updated} />`,
-      },
+      { title: 'Updated', width: 12, timeMs: ({ Updated }) => Updated },
       {
         title: '',
         width: 10,
@@ -104,12 +99,7 @@ function Networks({ state }) {
         value: ({ Subnets }) => Subnets.join(' '),
         show: ({ Subnets, Err }) => html`<code>${Err || Subnets.join(' ')}</code>`,
       },
-      {
-        title: 'Created',
-        width: 12,
-        value: ({ Created }) => Created,
-        show: ({ Created }) => html`<${Ago} ms=${Created} />`,
-      },
+      { title: 'Created', width: 12, timeMs: ({ Created }) => Created },
       {
         title: '',
         width: 10,

@@ -6,7 +6,7 @@ import { isJob, sortByName, stackOf } from '../model/cluster-state.js'
 import { formatBytes, formatCores, plural, shortImage } from '../model/format.js'
 import { statusOfService } from '../model/status.js'
 import { href } from '../router.js'
-import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
+import { Empty, Heading } from '../widgets/basics.js'
 import { portLinks, serviceLink } from '../widgets/details.js'
 import { DialogButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
@@ -18,12 +18,7 @@ import { NewServiceDialog } from './new-service.js'
 /** @type {Column<Service>[]} */
 const FIRST_COLUMNS = [
   { title: 'Name', value: ({ Name }) => Name, show: serviceLink },
-  {
-    title: 'State',
-    width: 13,
-    value: (service) => statusOfService(service).word,
-    show: (service) => html`<${Badge} ...${statusOfService(service)} />`,
-  },
+  { title: 'State', width: 13, status: statusOfService },
   { title: 'Tasks', width: 10, value: countDone, show: showCount },
   {
     title: 'Image',
@@ -32,12 +27,7 @@ const FIRST_COLUMNS = [
   },
 ]
 /** @type {Column<Service>} */
-const UPDATED = {
-  title: 'Updated',
-  width: 10,
-  value: ({ Updated }) => Updated,
-  show: ({ Updated }) => html`<${Ago} ms=${Updated} />`,
-}
+const UPDATED = { title: 'Updated', width: 10, timeMs: ({ Updated }) => Updated }
 
 /** @param {{ state: ClusterState }} props */
 export function ServicesScreen({ state }) {

@@ -4,7 +4,7 @@ import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { findBranchFault } from '../model/stacks.js'
-import { Ago, Badge } from '../widgets/basics.js'
+import { Badge, showAge } from '../widgets/basics.js'
 import { Facts, Section } from '../widgets/details.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
@@ -95,11 +95,7 @@ function commitTable(commits) {
       },
       { title: 'Result', width: 13, show: ({ State }) => badge(State) },
       { title: 'Subject', show: (each) => html`<span title=${each.Error}>${each.Subject}</span>` },
-      {
-        title: 'Started',
-        width: 13,
-        show: ({ StartedAt }) => html`<${Ago} ms=${Date.parse(StartedAt)} />`,
-      },
+      { title: 'Started', width: 13, show: ({ StartedAt }) => showAge(StartedAt) },
     ],
   })
 }

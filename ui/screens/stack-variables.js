@@ -7,7 +7,7 @@ import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
-import { Ago, Empty, ErrorBox, Loading } from '../widgets/basics.js'
+import { Empty, ErrorBox, Loading, showAge } from '../widgets/basics.js'
 import { Section } from '../widgets/details.js'
 import { ActionDialog, DialogButton, rowButton } from '../widgets/dialog.js'
 import { Checkbox, Field, FileField, useForm } from '../widgets/fields.js'
@@ -98,11 +98,7 @@ function revisionTable({ History, Revision: newest, DeployedRevision }, props) {
         show: ({ Revision }) =>
           html`Revision ${Revision} ${Revision === DeployedRevision && html`<span class="tag">deployed</span>`}`,
       },
-      {
-        title: 'Created',
-        width: 12,
-        show: ({ CreatedAt }) => html`<${Ago} ms=${Date.parse(CreatedAt)} />`,
-      },
+      { title: 'Created', width: 12, show: ({ CreatedAt }) => showAge(CreatedAt) },
       { title: 'Author', width: 12, show: ({ Author }) => Author },
       {
         title: 'Changes',

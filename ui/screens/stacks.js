@@ -7,7 +7,7 @@ import { compareText, STACK_LABEL } from '../model/cluster-state.js'
 import { plural } from '../model/format.js'
 import { listStacks, toUndeployedStack } from '../model/stacks.js'
 import { href, readQuery } from '../router.js'
-import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
+import { Ago, Empty, Heading } from '../widgets/basics.js'
 import { DialogButton } from '../widgets/dialog.js'
 import { Field } from '../widgets/fields.js'
 import { usePolled } from '../widgets/loading.js'
@@ -72,11 +72,7 @@ function StackList({ state }) {
                 value: ({ ID }) => ID,
                 show: ({ ID }) => html`<a href=${href('stacks', ID)}>${ID}</a>`,
               },
-              {
-                title: 'State',
-                value: ({ status }) => status.word,
-                show: ({ status }) => html`<${Badge} ...${status} />`,
-              },
+              { title: 'State', status: ({ status }) => status },
               { title: 'Services', value: ({ services }) => services.length },
               {
                 title: 'Tasks',

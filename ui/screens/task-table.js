@@ -4,7 +4,6 @@ import { html } from '../html.js'
 import { compareText, nameOfNode, nameOfTask, pathOf } from '../model/cluster-state.js'
 import { describeTask, isPresent, statusOfTask } from '../model/status.js'
 import { href } from '../router.js'
-import { Ago, Badge } from '../widgets/basics.js'
 import { nodeLink } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 
@@ -35,19 +34,9 @@ export function TaskTable({ state, tasks, on }) {
         value: (task) => nameOfTask(state, task),
         show: (task) => showName(state, task, on),
       },
-      {
-        title: 'State',
-        width: 12,
-        value: (task) => statusOf(task).word,
-        show: (task) => html`<${Badge} ...${statusOf(task)} />`,
-      },
+      { title: 'State', width: 12, status: statusOf },
       ...(on === 'service' ? [nodeColumn(state)] : []),
-      {
-        title: 'Since',
-        width: 10,
-        value: ({ Since }) => Since,
-        show: ({ Since }) => html`<${Ago} ms=${Since} />`,
-      },
+      { title: 'Since', width: 10, timeMs: ({ Since }) => Since },
       { title: 'Message', value: describeTask },
       { title: '', width: 11, show: (task) => showLinks(state, task) },
     ],

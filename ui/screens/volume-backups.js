@@ -5,7 +5,7 @@ import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { formatBytes, formatTime } from '../model/format.js'
 import { href } from '../router.js'
-import { Ago, Empty, ErrorBox, Loading } from '../widgets/basics.js'
+import { Ago, Empty, ErrorBox, Loading, showAge } from '../widgets/basics.js'
 import { Facts, Section } from '../widgets/details.js'
 import { ActionDialog, DialogButton, rowButton } from '../widgets/dialog.js'
 import { Checkbox, Field, SelectField, useForm } from '../widgets/fields.js'
@@ -73,11 +73,7 @@ function BackupList({ state, volume }) {
       rows: value.toReversed(),
       columns: [
         { title: 'Made', width: 24, show: ({ CreatedAt }) => formatTime(CreatedAt) },
-        {
-          title: 'Age',
-          width: 13,
-          show: ({ CreatedAt }) => html`<${Ago} ms=${Date.parse(CreatedAt)} />`,
-        },
+        { title: 'Age', width: 13, show: ({ CreatedAt }) => showAge(CreatedAt) },
         { title: 'ID', width: 10, show: ({ ID }) => html`<code>${ID.slice(0, 8)}</code>` },
         {
           title: 'Size',

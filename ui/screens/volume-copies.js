@@ -1,7 +1,7 @@
 /** Lists the old copies of a volume, with the buttons that adopt or discard one. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
-import { Ago } from '../widgets/basics.js'
+import { showAge } from '../widgets/basics.js'
 import { nodeLink, Section } from '../widgets/details.js'
 import { ActionDialog, rowButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
@@ -21,11 +21,7 @@ export function VolumeCopies({ state, volume }) {
         { title: 'Copy', width: 12, show: ({ Epoch }) => Epoch },
         { title: 'Node', width: 12, show: ({ NodeID }) => nodeLink(state, NodeID) },
         { title: 'Origin', show: ({ Origin }) => Origin },
-        {
-          title: 'Since',
-          width: 12,
-          show: ({ Since }) => html`<${Ago} ms=${Date.parse(Since)} />`,
-        },
+        { title: 'Since', width: 12, show: ({ Since }) => showAge(Since) },
         {
           title: 'Kept',
           width: 18,

@@ -3,7 +3,7 @@ import { html } from '../html.js'
 import { pathOf } from '../model/cluster-state.js'
 import { describeOperation, formatSize, statusOfVolume } from '../model/volumes.js'
 import { href } from '../router.js'
-import { Ago, Badge } from '../widgets/basics.js'
+import { Badge, showAge } from '../widgets/basics.js'
 import { nodeLink, Section } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 
@@ -83,12 +83,12 @@ export function showStandbys(state, { Standbys }) {
   return Standbys.map(({ NodeID, TakenAt, Mirror }) =>
     Mirror
       ? html`<p>${nodeLink(state, NodeID)}, mirror ${Mirror.Text}</p>`
-      : html`<p>${nodeLink(state, NodeID)}, ${TakenAt === undefined ? 'no copy yet' : html`<${Ago} ms=${Date.parse(TakenAt)} />`}</p>`,
+      : html`<p>${nodeLink(state, NodeID)}, ${TakenAt === undefined ? 'no copy yet' : showAge(TakenAt)}</p>`,
   )
 }
 
 /** @param {Volume} volume */
 export function showBackup({ Name, Backups: { LastAt }, Settings }) {
   const none = Settings.Backup ? 'none yet' : 'not set up'
-  return html`<a href=${href('volumes', Name, 'backups')}>${LastAt ? html`<${Ago} ms=${Date.parse(LastAt)} />` : none}</a>`
+  return html`<a href=${href('volumes', Name, 'backups')}>${LastAt ? showAge(LastAt) : none}</a>`
 }

@@ -3,7 +3,7 @@ import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
 import { formatSize, statusOfVolume } from '../model/volumes.js'
-import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
+import { Badge, Empty, Heading, showAge } from '../widgets/basics.js'
 import { Facts, nodeLink, Section, Tabs } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 import { Points } from './points.js'
@@ -66,10 +66,7 @@ function Overview({ state, volume }) {
     ['Used by', userLinks(state, volume)],
     ['Second copy', showStandbys(state, volume)],
     ['Last backup', showBackup(volume)],
-    [
-      'Trial restore',
-      CheckedAt ? html`<${Ago} ms=${Date.parse(CheckedAt)} />` : LastAt && 'none yet',
-    ],
+    ['Trial restore', CheckedAt ? showAge(CheckedAt) : LastAt && 'none yet'],
   ]
   const outlook = [
     ['If the home dies now', volume.Outlook?.IfHomeDies],
@@ -95,11 +92,7 @@ function Overview({ state, volume }) {
           },
           { title: 'Node', width: 12, show: ({ To }) => To.Node },
           { title: 'Cause', width: 12, show: ({ Cause }) => Cause },
-          {
-            title: 'Ended',
-            width: 12,
-            show: ({ EndedAt }) => html`<${Ago} ms=${Date.parse(EndedAt)} />`,
-          },
+          { title: 'Ended', width: 12, show: ({ EndedAt }) => showAge(EndedAt) },
           {
             title: 'Details',
             show: ({ Error: Err, Kind, LossText }) =>

@@ -1,7 +1,7 @@
 /** Lists volumes. Each volume is local to one node, so the manager has to query the nodes. */
 import { html } from '../html.js'
 import { compareText } from '../model/cluster-state.js'
-import { Ago, Empty, Loading } from '../widgets/basics.js'
+import { Empty, Loading } from '../widgets/basics.js'
 import { NODE_COLUMN, useNodeRows } from '../widgets/node-lists.js'
 import { table } from '../widgets/table.js'
 import { removeButton, usersColumn } from './resource-columns.js'
@@ -36,12 +36,7 @@ export function Volumes({ state }) {
           (/** @type {Volume} */ { Name }) => Name,
         ),
         { title: 'Type', width: 10, value: ({ Options }) => Options['type'] ?? 'local' },
-        {
-          title: 'Created',
-          width: 12,
-          value: ({ CreatedAt }) => Date.parse(CreatedAt),
-          show: ({ CreatedAt }) => html`<${Ago} ms=${Date.parse(CreatedAt)} />`,
-        },
+        { title: 'Created', width: 12, timeMs: ({ CreatedAt }) => Date.parse(CreatedAt) },
         {
           title: '',
           width: 10,

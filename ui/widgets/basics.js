@@ -41,6 +41,11 @@ export function Ago({ ms }) {
   return html`<time datetime=${exact} title=${date.toString()}>${formatDuration(nowMs.value - ms)} ago<span class="hidden" aria-hidden="true"> (${exact})</span></time>`
 }
 
+/** Shows the age of a time that the API has written as text. @param {string} time */
+export function showAge(time) {
+  return html`<${Ago} ms=${Date.parse(time)} />`
+}
+
 /** @param {{ kind: 'Cpu' | 'Memory', used: number | undefined, total: number }} props */
 export function Meter({ kind, used, total }) {
   const share = total > 0 ? Math.min(1, (used ?? 0) / total) : 0

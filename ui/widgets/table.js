@@ -6,6 +6,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { html } from '../html.js'
 import { compareText } from '../model/cluster-state.js'
 import { readQuery, setQuery } from '../router.js'
+import { Ago, Badge } from './basics.js'
 import { QueryInput } from './fields.js'
 
 /**
@@ -14,6 +15,8 @@ import { QueryInput } from './fields.js'
  * @property {string} title
  * @property {(row: T) => string | number} [value] what is sorted, filtered and by default shown
  * @property {(row: T) => unknown} [show]
+ * @property {(row: T) => number} [timeMs] a time that is the value, and is shown as an age
+ * @property {(row: T) => { tone: string | undefined, word: string }} [status] a badge whose word is the value
  * @property {number} [width] in percent; columns without a width share the rest
  */
 
@@ -25,7 +28,21 @@ const PAGE_ROWS = 60
  * @param {{ label: string, rows: readonly T[], columns: Column<T>[], hasFilter?: boolean, tools?: unknown }} props
  */
 export function table(props) {
-  return html`<${Table} key=${props.label} ...${props} />`
+  return html`<${Table} key=${props.label} ...${props} columns=${props.columns.map(withDefaults)} />`
+}
+
+/**
+ * @template T
+ * @param {Column<T>} column @returns {Column<T>}
+ */
+function withDefaults({ timeMs, status, ...column }) {
+  if (timeMs) return { value: timeMs, show: (row) => html`<${Ago} ms=${timeMs(row)} />`, ...column }
+  if (status === undefined) return column
+  return {
+    value: (row) => status(row).word,
+    show: (row) => html`<${Badge} ...${status(row)} />`,
+    ...column,
+  }
 }
 
 /** @param {Parameters<typeof table<{ ID: string }>>[0]} props */
