@@ -23,26 +23,6 @@ const ERROR_LENGTH_MAX = 30
 /** Matches what containerd, runc and the node put before the reason why a container cannot start. */
 const WRAPPERS =
   /^(?:(?:failed to create shim(?: task)?|OCI runtime create failed|runc create failed|unable to start container process|error during container init|invalid mount config for type "\w+"): )+/
-const HEADINGS = {
-  ID: 'ID',
-  Name: 'NAME',
-  Image: 'IMAGE',
-  Node: 'NODE',
-  DesiredState: 'DESIRED STATE',
-  CurrentState: 'CURRENT STATE',
-  Error: 'ERROR',
-  Ports: 'PORTS',
-}
-const RAW = {
-  id: 'ID',
-  name: 'Name',
-  image: 'Image',
-  node: 'Node',
-  desired_state: 'DesiredState',
-  current_state: 'CurrentState',
-  error: 'Error',
-  ports: 'Ports',
-}
 const COLUMNS: readonly ListColumn[] = [
   { cell: '{{.ID}}', weight: 3 },
   { cell: '{{.Name}}', weight: 8, widthMin: 14, cut: 'middle' },
@@ -166,10 +146,8 @@ export function printTasks(
   printListing(world, flags, {
     rows: rowsWith(isFull ? Number.POSITIVE_INFINITY : ERROR_LENGTH_MAX),
     longRows: rowsWith(Number.POSITIVE_INFINITY),
-    headings: HEADINGS,
     columns: COLUMNS,
     quiet: '{{.ID}}',
-    raw: RAW,
     configKey: 'tasksFormat',
     objects: tasks.map(({ task, name }) => ({
       ...objectAt(task),

@@ -2,10 +2,8 @@
  * `backup ls` and `backup fetch` have a daemon read the swarm's backups from a repository. With
  * `--from`, they send the password and the keys along, so the daemon needs no swarm.
  */
-import { readFileSync } from 'node:fs'
 import { formatBytes } from '../../lib/amount.ts'
 import { listAt, textAt, timeAt } from '../../lib/json/json.ts'
-import { describeReadError } from '../../lib/text-file.ts'
 import type { AccessJson } from '../../rules/api/backups.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
 import type { Client } from '../client.ts'
@@ -14,6 +12,7 @@ import type { Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
 import { formatAgo } from '../text/ago.ts'
 import { printListing } from '../text/list.ts'
+import { readBytes } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 import { formatMinute } from '../volume/phrases.ts'
 import { download } from './download.ts'
@@ -32,21 +31,13 @@ export async function listStored(given: Invocation): Promise<void> {
       Swarm: backup.SwarmID,
       Node: backup.Node,
     })),
-    headings: {
-      ID: 'ID',
-      Time: 'TIME',
-      Age: 'CREATED',
-      Size: 'SIZE',
-      Swarm: 'SWARM',
-      Node: 'READ BY',
-    },
     columns: [
       { cell: '{{.ID}}', weight: 8 },
       { cell: '{{.Time}}', weight: 7 },
-      { cell: '{{.Age}}', weight: 1 },
+      { cell: '{{.Age}}', heading: 'CREATED', weight: 1 },
       { cell: '{{.Size}}', weight: 2 },
       { cell: '{{.Swarm}}', weight: 4, widthMin: 8, cut: 'middle' },
-      { cell: '{{.Node}}', weight: 3, widthMin: 10, cut: 'middle' },
+      { cell: '{{.Node}}', heading: 'READ BY', weight: 3, widthMin: 10, cut: 'middle' },
     ],
     quiet: '{{.ID}}',
     raw: { id: 'ID', time: 'Time', size: 'Size', swarm: 'Swarm', node: 'Node' },
@@ -88,7 +79,7 @@ async function readSource({ flags, world, client }: Invocation): Promise<Source>
   if (from === undefined && file !== undefined) throw usageError('--credentials-file needs --from')
   if (from === undefined)
     return { client: named.node === undefined ? await findReader(client) : named, body: {} }
-  const Credentials = file === undefined ? '' : readCredentials(file)
+  const Credentials = file === undefined ? '' : readBytes(file, file).toString('base64')
   const Password = Buffer.from(await readPassword(world, new Prompt(world))).toString('base64')
   return { client: named, body: { From: { Repository: from, Password, Credentials } } }
 }
@@ -108,12 +99,4 @@ async function findReader(client: Client): Promise<Client> {
   const id = schedule.Succeeded?.NodeID ?? ''
   const maker = nodes.find((each) => textAt(each, 'ID') === id)
   return textAt(maker, 'ManagerStatus', 'Reachability') === 'reachable' ? client.atNode(id) : client
-}
-
-function readCredentials(path: string): string {
-  try {
-    return readFileSync(path).toString('base64')
-  } catch (error) {
-    throw usageError(`${path} cannot be read: ${describeReadError(error)}`)
-  }
 }

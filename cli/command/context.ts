@@ -107,14 +107,12 @@ async function list(invocation: Invocation): Promise<void> {
       Current: name === used ? '*' : '',
       Addresses: addresses.join(', '),
     })),
-    headings: { Name: 'NAME', Current: 'CURRENT', Addresses: 'ADDRESSES' },
     columns: [
       { cell: '{{.Name}}', weight: 3 },
       { cell: '{{.Current}}', weight: 2 },
       { cell: '{{.Addresses}}', weight: 1, widthMin: 20 },
     ],
     quiet: '{{.Name}}',
-    raw: { name: 'Name', current: 'Current', addresses: 'Addresses' },
     objects: contexts.map((context) => toJson(context, used)),
   })
   const setting = findSetting(hostFlags, world.env)

@@ -85,7 +85,6 @@ async function listRoles({ flags, world, client }: Invocation): Promise<void> {
       Type: role.BuiltIn ? 'built-in' : 'custom',
       Permissions: formatPermissions(role.Permissions),
     })),
-    headings: { Name: 'NAME', Type: 'TYPE', Permissions: 'PERMISSIONS' },
     columns: [
       { cell: '{{.Name}}', weight: 3 },
       { cell: '{{.Type}}', weight: 1 },

@@ -137,15 +137,6 @@ async function listLogins({ flags, world, client }: Invocation): Promise<void> {
       Services: login.Services.join(', '),
       Error: login.Error ?? '',
     })),
-    headings: {
-      Registry: 'REGISTRY',
-      Stack: 'STACK',
-      User: 'USER',
-      Source: 'SOURCE',
-      Changed: 'CHANGED',
-      Services: 'SERVICES',
-      Error: 'ERROR',
-    },
     columns: [
       { cell: '{{.Registry}}', weight: 6 },
       { cell: '{{.Stack}}', weight: 5 },

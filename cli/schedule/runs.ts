@@ -37,13 +37,6 @@ export async function printRuns({
       Result: run.Result,
       Reason: run.Reason ?? '',
     })),
-    headings: {
-      Run: 'RUN',
-      Scheduled: 'SCHEDULED',
-      Duration: 'DURATION',
-      Result: 'RESULT',
-      Reason: 'REASON',
-    },
     columns: [
       { cell: '{{.Run}}', weight: 6 },
       { cell: '{{.Scheduled}}', weight: 4, widthMin: 20 },
@@ -51,13 +44,6 @@ export async function printRuns({
       { cell: '{{.Result}}', weight: 5 },
       { cell: '{{.Reason}}', weight: 3, widthMin: 16 },
     ],
-    raw: {
-      run: 'Run',
-      scheduled: 'Scheduled',
-      duration: 'Duration',
-      result: 'Result',
-      reason: 'Reason',
-    },
     objects: runs,
   })
 }

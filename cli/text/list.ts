@@ -6,6 +6,7 @@
  * default table to the width and colours the states.
  */
 
+import { defined } from '../../lib/assert.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import type { FlagSpec, Flags, World } from '../command.ts'
 import { findFormat } from '../docker-config.ts'
@@ -37,6 +38,8 @@ export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
 export type ListColumn = TableColumn & {
   /** The template that produces the column's cells from a row. */
   readonly cell: string
+  /** Applies to a listing without `headings`. The default is the field's name in capitals. */
+  readonly heading?: string
 }
 
 export type Listing = {
@@ -46,16 +49,16 @@ export type Listing = {
    * only what does not fit.
    */
   readonly longRows?: readonly TemplateObject[]
-  /** The heading of each field that can be shown in a table. */
-  readonly headings: TemplateObject
+  /** The heading of each field that can be shown in a table, if the columns lack some fields. */
+  readonly headings?: TemplateObject
   readonly columns: readonly ListColumn[]
   /** The template for each line of the output with `--quiet`, if the command has that flag. */
   readonly quiet?: string
   /**
    * The fields for `--format raw`, keyed by their printed names. With `--quiet`, only the first
-   * field is printed.
+   * field is printed. The default is the fields of the columns, such as `desired_state`.
    */
-  readonly raw: Readonly<Record<string, string>>
+  readonly raw?: Readonly<Record<string, string>>
   /** The key in Docker's config.json that sets the default format for this list. */
   readonly configKey?: string
   /** The listed objects in the API's JSON format, as printed by `--json`. */
@@ -84,7 +87,7 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
   if (format === undefined || format === '') {
     const cells = listing.columns.map(({ cell }) => compileTemplate(cell, { isStrict: true }))
     const body = (world.columns !== undefined && listing.longRows) || listing.rows
-    const rows = [listing.headings, ...body].map((row) => {
+    const rows = [headingsOf(listing), ...body].map((row) => {
       const fields = escapeRow(row)
       return cells.map((template) => template(fields))
     })
@@ -101,8 +104,24 @@ function formatOf(world: World, flags: Flags, configKey: string | undefined): st
   return given || configKey === undefined ? given : findFormat(world, configKey)
 }
 
-function printRaw(world: World, { rows, raw }: Listing, isQuiet: boolean): void {
-  const lines = Object.entries(raw)
+function headingsOf({ headings, columns }: Listing): TemplateObject {
+  const headingOf = (column: ListColumn): string =>
+    column.heading ?? joinWords(fieldOf(column), ' ').toUpperCase()
+  return headings ?? Object.fromEntries(columns.map((each) => [fieldOf(each), headingOf(each)]))
+}
+
+function fieldOf({ cell }: ListColumn): string {
+  return defined(/^\{\{\.(\w+)\}\}$/.exec(cell)?.[1], 'the column shows one field')
+}
+
+function joinWords(field: string, separator: string): string {
+  return field.replaceAll(/(?<=[a-z])(?=[A-Z])/g, separator)
+}
+
+function printRaw(world: World, { rows, raw, columns }: Listing, isQuiet: boolean): void {
+  const lines = raw
+    ? Object.entries(raw)
+    : columns.map(fieldOf).map((field) => [joinWords(field, '_').toLowerCase(), field] as const)
   const shown = isQuiet ? lines.slice(0, 1) : lines
   for (const row of rows) {
     for (const [name, field] of shown) world.print(`${name}: ${row[field]}`)
@@ -120,13 +139,13 @@ function printRows(world: World, listing: Listing, source: string): void {
   const template = compileTemplate(source, { isStrict: true })
   // Applies the template to the headings first, so that an unknown field causes an error even if
   // there are no rows.
-  template(listing.headings)
+  template(headingsOf(listing))
   for (const row of listing.rows) world.print(template(row))
 }
 
 function printTemplateTable(world: World, listing: Listing, source: string): void {
   const template = compileTemplate(source, { isStrict: true })
-  const lines = [listing.headings, ...listing.rows].map((row) => template(escapeRow(row)))
+  const lines = [headingsOf(listing), ...listing.rows].map((row) => template(escapeRow(row)))
   if (source.includes('\n')) throw usageError('--format: a table cannot have newlines')
   world.print(alignColumns(lines))
 }

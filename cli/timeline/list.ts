@@ -26,13 +26,12 @@ export async function listTimeline(given: Invocation, kind: SubjectKind): Promis
       Text:
         names.length > 0 && names.length < Volumes.length ? `${Text} (${names.join(', ')})` : Text,
     })),
-    headings: { At: 'TIME', Ago: 'AGE', Kind: 'KIND', Point: 'POINT', Text: 'DETAILS' },
     columns: [
-      { cell: '{{.At}}', weight: 3 },
-      { cell: '{{.Ago}}', weight: 1 },
+      { cell: '{{.At}}', heading: 'TIME', weight: 3 },
+      { cell: '{{.Ago}}', heading: 'AGE', weight: 1 },
       { cell: '{{.Kind}}', weight: 5 },
       { cell: '{{.Point}}', weight: 6 },
-      { cell: '{{.Text}}', weight: 4, widthMin: 16 },
+      { cell: '{{.Text}}', heading: 'DETAILS', weight: 4, widthMin: 16 },
     ],
     quiet: '{{.Point}}',
     raw: { at: 'At', kind: 'Kind', point: 'Point', text: 'Text' },

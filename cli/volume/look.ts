@@ -70,15 +70,13 @@ async function list(given: Invocation): Promise<void> {
       Modified: formatMinute(entry.ModifiedAt),
       Target: entry.Target ?? '',
     })),
-    headings: { Name: 'NAME', Size: 'SIZE', Modified: 'MODIFIED', Target: 'LINK TO' },
     columns: [
       { cell: '{{.Name}}', weight: 4, widthMin: 16, cut: 'middle' },
       { cell: '{{.Size}}', weight: 2 },
       { cell: '{{.Modified}}', weight: 3 },
-      { cell: '{{.Target}}', weight: 1, widthMin: 10, cut: 'middle' },
+      { cell: '{{.Target}}', heading: 'LINK TO', weight: 1, widthMin: 10, cut: 'middle' },
     ],
     quiet: '{{.Name}}',
-    raw: { name: 'Name', size: 'Size', modified: 'Modified', target: 'Target' },
     objects,
   })
 }
