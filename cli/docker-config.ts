@@ -2,12 +2,11 @@
  * Reads and writes Docker's config.json in DOCKER_CONFIG or ~/.docker. The CLI uses the file's
  * registry credentials (`image/credentials.ts`) and default list formats.
  */
-import { chownSync, existsSync, mkdirSync, realpathSync, statSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { messageOf } from '../lib/errors.ts'
-import { writeFileSafely } from '../lib/io/safe-file.ts'
 import { type Json, parseJson, textAt } from '../lib/json/json.ts'
-import { describeReadError } from '../lib/text-file.ts'
 import type { World } from './command.ts'
+import { writeConfigFile } from './config-file.ts'
 import { readJsonText } from './text/read-text.ts'
 
 export function findDockerFolder(env: World['env']): string {
@@ -27,22 +26,11 @@ export function readDockerConfig(env: World['env']): Json {
 
 /** Replaces config.json with a file that only its owner can read. */
 export function writeDockerConfig(env: World['env'], config: Json): void {
-  const path = findDockerConfigPath(env)
-  try {
-    mkdirSync(findDockerFolder(env), { recursive: true, mode: 0o700 })
-    const before = statSync(path, { throwIfNoEntry: false })
-    // A link must stay a link, and `sudo` must not take the file away from its owner.
-    writeFileSafely(
-      before ? realpathSync(path) : path,
-      `${JSON.stringify(config, undefined, '\t')}\n`,
-    )
-    if (before && process.getuid?.() === 0) chownSync(path, before.uid, before.gid)
-  } catch (cause) {
-    const reason = describeReadError(cause)
-    throw new Error(`${path} cannot be written: ${reason}: set DOCKER_CONFIG to another folder`, {
-      cause,
-    })
-  }
+  writeConfigFile(
+    findDockerConfigPath(env),
+    JSON.stringify(config, undefined, '\t'),
+    'DOCKER_CONFIG',
+  )
 }
 
 /**

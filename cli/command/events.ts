@@ -15,6 +15,7 @@ import { type Client, encodeFilters } from '../client.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { type Filters, filterFlag, readFilters } from '../filters.ts'
 import { readLines } from '../frames.ts'
+import { untilInterrupted } from '../interrupt.ts'
 import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { expandEscapes } from '../text/list.ts'
 import { compileTemplate } from '../text/template.ts'
@@ -55,8 +56,6 @@ export const eventsCommand: CommandSpec = {
 
 async function follow({ flags, world, client }: Invocation): Promise<void> {
   const format = newFormat(flags)
-  const stop = new AbortController()
-  const release = world.onInterrupt(() => stop.abort())
   const filters = encodeFilters(withTypes(readFilters(flags)))
   const until = parseTimestamp(flags.text('until'), 'until', world.nowMs())
   let since = parseTimestamp(flags.text('since'), 'since', world.nowMs())
@@ -66,14 +65,14 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
    * 0, so the first connection attempt is not retried.
    */
   let untilMs = 0
-  try {
-    while (!stop.signal.aborted) {
+  await untilInterrupted(world, async (signal) => {
+    while (!signal.aborted) {
       let hasBegun = false
       try {
         await managers.discover()
         const chunks = managers.current.stream('/events', {
           query: { since, until, filters },
-          signal: stop.signal,
+          signal,
           onBegin: (headers) => {
             hasBegun = true
             since ??= headers.get('event-id')
@@ -86,17 +85,15 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
         }
         if (until !== undefined) return
       } catch (error) {
-        if (stop.signal.aborted) return
+        if (signal.aborted) return
         const isLost = isCode(error, 'unavailable')
         if (!isLost || (!hasBegun && world.nowMs() > untilMs)) throw error
       }
       if (hasBegun) untilMs = world.nowMs() + UNAVAILABLE_MAX_MS
-      await world.sleep(RETRY_DELAY_MS, stop.signal)
+      await world.sleep(RETRY_DELAY_MS, signal)
       managers.next()
     }
-  } finally {
-    release()
-  }
+  })
 }
 
 /**

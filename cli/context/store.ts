@@ -3,12 +3,11 @@
  * managers. All contexts are in one file, contexts.json. Its folder comes only from the given
  * environment, so a test without HOME never sees the real one.
  */
-import { chownSync, existsSync, mkdirSync, realpathSync, statSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
-import { writeFileSafely } from '../../lib/io/safe-file.ts'
 import { at, isObject, type Json, parseJson } from '../../lib/json/json.ts'
-import { describeReadError } from '../../lib/text-file.ts'
+import { writeConfigFile } from '../config-file.ts'
 import { readJsonText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 
@@ -113,20 +112,7 @@ function findPath(env: Env): string | undefined {
 }
 
 function write(env: Env, contexts: Contexts): void {
-  const path = getPath(env)
-  try {
-    mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
-    const before = statSync(path, { throwIfNoEntry: false })
-    // A link must stay a link, and `sudo` must not take the file away from its owner.
-    const text = `${JSON.stringify(contexts, undefined, 2)}\n`
-    writeFileSafely(before ? realpathSync(path) : path, text)
-    if (before && process.getuid?.() === 0) chownSync(path, before.uid, before.gid)
-  } catch (cause) {
-    const reason = describeReadError(cause)
-    throw new Error(`${path} cannot be written: ${reason}: set TSSWARM_CONFIG to another folder`, {
-      cause,
-    })
-  }
+  writeConfigFile(getPath(env), JSON.stringify(contexts, undefined, 2), 'TSSWARM_CONFIG')
 }
 
 function decodeContexts(json: Json, path: string): Contexts {

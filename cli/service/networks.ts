@@ -6,18 +6,15 @@
 
 import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
+import { unlessEmpty } from '../../rules/stack/mapping.ts'
 import type { Client } from '../client.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
 import { parseLabels } from './label.ts'
 
-type NetworkFlag = {
-  readonly name: string
-  readonly aliases: readonly string[]
-  readonly addresses: readonly string[]
-  readonly options: JsonObject
-}
+/** `settings` are the members of the attachment, apart from the network's ID. */
+type NetworkFlag = { readonly name: string; readonly settings: JsonObject }
 
 export async function applyNetworks(
   client: Client,
@@ -29,9 +26,11 @@ export async function applyNetworks(
   const wanted = flags.list(flag).map((text) => parseNetwork(text, flag))
   const removed = kind === 'create' ? [] : flags.list('network-rm')
   if (wanted.length + removed.length === 0) return spec
-  const added = await Promise.all(wanted.map((each) => toAttachment(client, each)))
+  const added = await Promise.all(
+    wanted.map(async ({ name, settings }) => ({ Target: await findId(client, name), ...settings })),
+  )
   const removedIds = await Promise.all(removed.map((name) => findId(client, name)))
-  const targets = added.map((each) => textAt(each, 'Target'))
+  const targets = added.map(({ Target }) => Target)
   const kept = listAt(spec, ...NETWORKS).filter((each) => {
     const target = textAt(each, 'Target')
     return !removedIds.includes(target) && !targets.includes(target)
@@ -40,7 +39,7 @@ export async function applyNetworks(
 }
 
 function parseNetwork(text: string, flag: string): NetworkFlag {
-  if (!text.includes('=')) return { name: text, aliases: [], addresses: [], options: {} }
+  if (!text.includes('=')) return { name: text, settings: {} }
   const fields = parseFields(text, flag)
   const listOf = (key: string): readonly string[] =>
     fields.filter(([name]) => name === key).map(([, value = '']) => value)
@@ -51,20 +50,12 @@ function parseNetwork(text: string, flag: string): NetworkFlag {
     )
   const [name = ''] = listOf('name')
   if (name === '') throw usageError(`missing field "name" in "--${flag} ${text}"`)
-  const options = parseLabels(listOf('driver-opt'), flag)
-  return { name, aliases: listOf('alias'), addresses: listOf('ip'), options }
-}
-
-async function toAttachment(
-  client: Client,
-  { name, aliases, addresses, options }: NetworkFlag,
-): Promise<JsonObject> {
-  return compact({
-    Target: await findId(client, name),
-    Aliases: aliases.length === 0 ? undefined : aliases,
-    Addresses: addresses.length === 0 ? undefined : addresses,
-    DriverOpts: Object.keys(options).length === 0 ? undefined : options,
+  const settings = compact({
+    Aliases: unlessEmpty(listOf('alias')),
+    Addresses: unlessEmpty(listOf('ip')),
+    DriverOpts: unlessEmpty(parseLabels(listOf('driver-opt'), flag)),
   })
+  return { name, settings }
 }
 
 /** Returns a network's ID. The `host` network needs no lookup, because its ID is always `host`. */

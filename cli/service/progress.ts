@@ -191,16 +191,7 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
   const done = [...holders.values()].filter((task) => isDone(task, service)).length
   return {
     isConverged: done === wanted,
-    lines: linesOf({
-      holders,
-      places,
-      done,
-      wanted,
-      isGlobal,
-      service,
-      nodes: sight.nodes,
-      attempts: watch.attempts,
-    }),
+    lines: linesOf(sight, watch.attempts, { holders, places, done, wanted, isGlobal }),
     places,
   }
 }
@@ -235,18 +226,19 @@ function isDone(task: Json, service: Json): boolean {
   return state(task) === 'complete' && (mayEnd || numberAt(restart, 'MaxAttempts') > 0)
 }
 
-function linesOf(count: {
-  readonly holders: ReadonlyMap<string, Json>
-  readonly places: ReadonlyMap<string, number>
-  readonly done: number
-  readonly wanted: number
-  readonly isGlobal: boolean
-  readonly service: Json
-  readonly nodes: readonly Json[]
-  readonly attempts: Attempts
-}): ReadonlyMap<string, string> {
+function linesOf(
+  { service, nodes }: PollResult,
+  attempts: Attempts,
+  count: {
+    readonly holders: ReadonlyMap<string, Json>
+    readonly places: ReadonlyMap<string, number>
+    readonly done: number
+    readonly wanted: number
+    readonly isGlobal: boolean
+  },
+): ReadonlyMap<string, string> {
   const { done, wanted } = count
-  const isRollback = textAt(count.service, 'UpdateStatus', 'State').startsWith('rollback')
+  const isRollback = textAt(service, 'UpdateStatus', 'State').startsWith('rollback')
   const what = isRollback ? 'rolling back update' : 'overall progress'
   const lines = new Map([['overall', `${what}: ${done} out of ${wanted} tasks`]])
   if (wanted > BARS_MAX) return lines
@@ -255,10 +247,10 @@ function linesOf(count: {
   for (const [key, task] of count.holders) {
     const place = count.places.get(key) ?? 0
     if (!count.isGlobal && place > wanted) continue
-    const label = count.isGlobal ? labelOfNode(count.nodes, key) : `${place}/${wanted}`
+    const label = count.isGlobal ? labelOfNode(nodes, key) : `${place}/${wanted}`
     lines.set(
       count.isGlobal ? key : `${place}`,
-      `${label}: ${describeTask(task, describeFailures(count.attempts, key))}`,
+      `${label}: ${describeTask(task, describeFailures(attempts, key))}`,
     )
   }
   return lines

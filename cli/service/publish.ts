@@ -57,31 +57,25 @@ function parseLong(text: string, flag: string): JsonObject {
   if (target === undefined)
     throw usageError(`missing mandatory field "target" in "--${flag} ${text}"`)
   const published = values.get('published')
-  return portConfig({
-    protocol: parseChoice(
-      (values.get('protocol') ?? 'tcp').toLowerCase(),
-      `${flag} protocol`,
-      PORT_PROTOCOLS,
-    ),
-    target: parsePort(target, flag),
-    published: published === undefined ? undefined : parsePort(published, flag),
-    mode: parseChoice((values.get('mode') ?? 'ingress').toLowerCase(), `${flag} mode`, [
-      'ingress',
-      'host',
-    ]),
-    preserveSource:
-      parseChoice(values.get('preserve-source') ?? 'false', `${flag} preserve-source`, [
-        'true',
-        'false',
-      ]) === 'true',
-    address: values.get('address'),
-    interface: values.get('interface'),
+  const choose = (key: string, choices: readonly string[], fallback: string): string =>
+    parseChoice((values.get(key) ?? fallback).toLowerCase(), `${flag} ${key}`, choices)
+  const preserve = values.get('preserve-source') ?? 'false'
+  return compact({
+    Protocol: choose('protocol', PORT_PROTOCOLS, 'tcp'),
+    TargetPort: parsePort(target, flag),
+    PublishedPort: published === undefined ? undefined : parsePort(published, flag),
+    PublishMode: choose('mode', ['ingress', 'host'], 'ingress'),
+    PreserveSource:
+      parseChoice(preserve, `${flag} preserve-source`, ['true', 'false']) === 'true' || undefined,
+    Address: values.get('address') || undefined,
+    Interface: values.get('interface') || undefined,
   })
 }
 
 function parseShort(text: string, flag: string): readonly JsonObject[] {
-  return parseShortPorts(text, flag).map(({ address, ...port }) => {
-    if (address === '') return portConfig({ ...port, mode: 'ingress' })
+  return parseShortPorts(text, flag).map(({ address, protocol, target, published }) => {
+    const port = { Protocol: protocol, TargetPort: target, PublishedPort: published }
+    if (address === '') return compact({ ...port, PublishMode: 'ingress' })
     throw usageError(
       `hostip is not supported in "--${flag} ${text}": use published=…,target=…,address=${address}`,
     )
@@ -113,26 +107,6 @@ export function parseShortPorts(text: string, flag: string): readonly ShortPort[
     target: port,
     published: outside[at],
   }))
-}
-
-function portConfig(port: {
-  readonly protocol: string
-  readonly target: number
-  readonly published: number | undefined
-  readonly mode: string
-  readonly preserveSource?: boolean
-  readonly address?: string | undefined
-  readonly interface?: string | undefined
-}): JsonObject {
-  return compact({
-    Protocol: port.protocol,
-    TargetPort: port.target,
-    PublishedPort: port.published,
-    PublishMode: port.mode,
-    PreserveSource: port.preserveSource || undefined,
-    Address: port.address || undefined,
-    Interface: port.interface || undefined,
-  })
 }
 
 function parseRange(text: string, flag: string): readonly number[] {

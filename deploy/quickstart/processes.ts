@@ -5,7 +5,9 @@
  * pager that only mentions such a directory does not.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
+import { readText } from '../../lib/io/read-text.ts'
+import { sleepSync } from '../../lib/io/sleep-sync.ts'
 
 type Process = { readonly pid: number; readonly parent: number; readonly args: readonly string[] }
 
@@ -45,7 +47,7 @@ export function killAll(folders: readonly string[]): void {
     // List all processes before killing any. A container's processes are found through their
     // parent, the shim, so killing the shim first would hide them.
     for (const pid of pids) kill(pid)
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+    sleepSync(50)
   }
 }
 
@@ -118,9 +120,7 @@ export function removeFolder(path: string): void {
 }
 
 function removeFolders(path: string): void {
-  if (!existsSync(path)) return
-  for (const name of readdirSync(path, { withFileTypes: true }))
-    if (name.isDirectory()) removeFolders(`${path}/${name.name}`)
+  for (const folder of listFolders(path)) removeFolders(folder)
   removeIfEmpty(path)
 }
 
@@ -165,14 +165,6 @@ function isKillable(pid: number): boolean {
     return true
   } catch {
     return false
-  }
-}
-
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
   }
 }
 
