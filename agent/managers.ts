@@ -141,21 +141,13 @@ export class Managers {
     }
     this.#failingSinceMs ??= nowMs
     this.#failed = new Set([...this.#failed, addr])
-    const wasFormer = this.#former.some((manager) => manager.addr === addr)
-    if (wasFormer) this.#rotateFormer(addr)
+    const former = this.#former.find((manager) => manager.addr === addr)
+    if (former) this.#former = [...this.#former.filter((each) => each !== former), former]
     const haveFailed = this.#known.every(({ manager }) => this.#failed.has(manager.addr))
-    this.#isRoundOver = haveFailed && (wasFormer || !this.#isFormerNext())
+    this.#isRoundOver = haveFailed && (former !== undefined || !this.#isFormerNext())
     if (!this.#isRoundOver) return
     this.#failed = new Set()
     this.#isFormerDue = nowMs - this.#failingSinceMs >= FORMER_AFTER_MS
-  }
-
-  #rotateFormer(addr: string): void {
-    const [turned, others] = [
-      this.#former.filter((manager) => manager.addr === addr),
-      this.#former.filter((manager) => manager.addr !== addr),
-    ]
-    this.#former = [...others, ...turned]
   }
 }
 

@@ -218,10 +218,10 @@ export class Session {
         if (isWanted && nowMs >= state.dialMs) this.#dial()
         break
       case 'dialing':
-        if (nowMs - state.sinceMs >= this.#dialTimeoutMs()) this.#leave('not connected in time')
+        if (nowMs - state.sinceMs >= this.#dialTimeoutMs()) this.reopen('not connected in time')
         break
       case 'hello':
-        if (nowMs - state.sinceMs >= START_TIMEOUT_MS) this.#leave('not registered in time')
+        if (nowMs - state.sinceMs >= START_TIMEOUT_MS) this.reopen('not registered in time')
         else this.#tickHeartbeat(state.stream)
         break
       case 'running':
@@ -248,7 +248,7 @@ export class Session {
     const isDoubtful =
       state.kind === 'dialing' && !state.isPreferred && state.manager.addr !== manager.addr
     if (isDoubtful && this.#nowMs - state.sinceMs >= SLOW_DIAL_MS)
-      this.#leave('another manager was found')
+      this.reopen('another manager was found')
     if (this.#state.kind === 'idle') this.#state = { kind: 'idle', dialMs: this.#nowMs }
   }
 
@@ -323,7 +323,7 @@ export class Session {
    * Ends this session so that the agent opens a new one. Pass `bad` if the current manager is at
    * fault. The agent then prefers a different manager next time.
    */
-  reopen(reason: string, manager: 'good' | 'bad'): void {
+  reopen(reason: string, manager: 'good' | 'bad' = 'bad'): void {
     const id = this.#idOf()
     if (id === undefined || this.#state.kind === 'closing') return
     this.#effects.push({ kind: 'hangup', session: id })
@@ -420,11 +420,11 @@ export class Session {
 
   #tickHeartbeat(stream: Stream): void {
     if (this.#nowMs - stream.heardMs >= SILENT_PERIODS * this.#periodMs) {
-      this.#leave('no answer for two heartbeat periods')
+      this.reopen('no answer for two heartbeat periods')
       return
     }
     if (this.#nowMs - stream.answeredMs >= UNANSWERED_PERIODS * this.#periodMs) {
-      this.#leave('no answer from a leader for four heartbeat periods')
+      this.reopen('no answer from a leader for four heartbeat periods')
       return
     }
     if (this.#nowMs < stream.beatMs) return
@@ -432,10 +432,6 @@ export class Session {
     const jitterMs = this.#random.integer(Math.max(1, Math.floor(this.#periodMs / JITTER_SHARE)))
     stream.beatMs = this.#nowMs + this.#periodMs - jitterMs
     this.#push(stream, { kind: 'heartbeat', heartbeat: { sequence: stream.sequence } })
-  }
-
-  #leave(reason: string): void {
-    this.reopen(reason, 'bad')
   }
 
   #fail(reason: string, outcome: 'good' | 'bad' = 'bad'): void {

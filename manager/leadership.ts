@@ -91,8 +91,7 @@ export class Leadership {
    * down.
    */
   tick(monotonicMs: number, isReached: boolean): void {
-    this.#nodeStatus.setPaused(!isReached)
-    this.#nodeStatus.tick(monotonicMs)
+    this.#nodeStatus.tick(monotonicMs, !isReached)
   }
 
   run(now: ManagerNow): readonly WriterEffect[] {

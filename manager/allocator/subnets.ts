@@ -62,14 +62,14 @@ export function allocateNetwork(network: Network, around: AllocationContext): Ne
   const asked = spec.ipam.map((config) => ({ config, subnet: findSubnet(config.subnet) }))
   const v4 = asked.find(({ subnet }) => subnet?.address.bits !== 128)
   const v6 = asked.find(({ subnet }) => subnet?.address.bits === 128)
-  const used = around.networks.flatMap(listTakenSubnets).map((text) => findSubnet(text))
+  const used = around.networks.flatMap(listTakenSubnets).flatMap((text) => findSubnet(text) ?? [])
   const first = v4?.subnet ?? chooseSubnet(around, used)
   if (first === undefined)
     return {
       ...network,
       error: `no subnet is free in the pools ${listPools(around.cluster).join(', ')}`,
     }
-  const other = used.find((subnet) => subnet !== undefined && overlaps(subnet, first))
+  const other = used.find((subnet) => overlaps(subnet, first))
   if (other !== undefined)
     return {
       ...network,
@@ -178,7 +178,7 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
  */
 function chooseSubnet(
   { cluster, nodes }: AllocationContext,
-  used: readonly (Subnet | undefined)[],
+  used: readonly Subnet[],
 ): Subnet | undefined {
   const texts = new Set([...nodes].flatMap(({ description }) => description?.routes ?? []))
   const routes = [...texts].flatMap((text) => findSubnet(text) ?? [])
@@ -191,14 +191,11 @@ function chooseSubnet(
   return findFreeSubnet(cluster, used)
 }
 
-function findFreeSubnet(
-  cluster: Cluster | undefined,
-  used: readonly (Subnet | undefined)[],
-): Subnet | undefined {
+function findFreeSubnet(cluster: Cluster | undefined, used: readonly Subnet[]): Subnet | undefined {
   const prefixLength = cluster?.subnetSize || DEFAULT_SUBNET_SIZE
   const size = 2 ** (32 - prefixLength)
   const taken = used
-    .flatMap((subnet) => (subnet?.address.bits === 32 ? toRange(subnet) : []))
+    .flatMap((subnet) => (subnet.address.bits === 32 ? toRange(subnet) : []))
     .sort((a, b) => a.start - b.start)
   for (const pool of listPools(cluster).map(findSubnet)) {
     if (pool === undefined) continue

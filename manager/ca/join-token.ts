@@ -6,7 +6,7 @@
  */
 
 import { deriveJoinToken, readClaimedExpiry } from '../../lib/docker/expiring-token.ts'
-import { refusal, SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import type { Random } from '../../lib/random.ts'
 import type { RootCa } from '../../proto/gen/objects.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
@@ -31,8 +31,7 @@ export function newJoinToken(rootDigest: string, random: Random): string {
 export function parseJoinToken(text: string): JoinToken {
   const match = /^SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})$/.exec(text.trim())
   if (match?.[1] === undefined || match[2] === undefined)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'invalid join token: print the right one with "tsswarm join-token worker" on a manager',
     )
   return { digest: match[1], secret: match[2] }
@@ -52,8 +51,7 @@ export function roleOfToken(token: string, root: RootCa, wallMs: number): NodeRo
       'the join token has expired: print new user data with "tsswarm machine cloud-init"',
     )
   }
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     'A valid join token is necessary to join this cluster: print it with "tsswarm join-token worker" on a manager',
   )
 }

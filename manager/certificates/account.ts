@@ -47,16 +47,10 @@ export function forgetAccount(attempt: Attempt, { account }: Authority, problem:
 
 function failAccount(attempt: Attempt, account: AcmeAccount, problem: Problem): Step {
   const { message, isTemporary, retryAfterMs } = problem
-  const failure = newFailure(
-    account.failure,
-    `could not register at ${account.directory}: ${message}`,
-    {
-      view: attempt.view,
-      wallMs: attempt.wallMs,
-      pace: isTemporary ? QUICK : SLOW,
-      retryAfterMs,
-    },
-  )
+  const { view, wallMs } = attempt
+  const reason = `could not register at ${account.directory}: ${message}`
+  const pace = isTemporary ? QUICK : SLOW
+  const failure = newFailure(account.failure, reason, { view, wallMs, pace, retryAfterMs })
   return storeKeys(attempt, { account: { ...account, failure } })
 }
 

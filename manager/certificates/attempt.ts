@@ -20,11 +20,11 @@ export type Attempt = {
 type ResultOf<K extends Result['kind']> = Extract<Result, { readonly kind: K }>
 
 /** Makes a call, and goes on with its result. By default, a failure is stored with the certificate. */
-export function ask<K extends Result['kind']>(
-  attempt: Attempt,
+export function ask<A extends Attempt, K extends Result['kind']>(
+  attempt: A,
   [call, kind]: readonly [Call, K],
-  onResult: (result: ResultOf<K>, later: Attempt) => Step,
-  onProblem: (later: Attempt, problem: Problem) => Step = fail,
+  onResult: (result: ResultOf<K>, later: A) => Step,
+  onProblem: (later: A, problem: Problem) => Step = fail,
 ): Step {
   const isWanted = (result: Result): result is ResultOf<K> => result.kind === kind
   const next = (result: Result, wallMs: number): Step => {

@@ -89,12 +89,7 @@ export function continueOrder(
   const ordering = { ...attempt, authority, order }
   if (order.url === '') return createOrder(ordering, attempt.certificate.issued)
   const read: Call = { kind: 'read-order', authority, url: order.url }
-  return ask(
-    attempt,
-    [read, 'order'],
-    ({ order: state }, { wallMs }) => advance({ ...ordering, wallMs }, state),
-    (later, problem) => failCall({ ...ordering, wallMs: later.wallMs }, problem),
-  )
+  return ask(ordering, [read, 'order'], (result, later) => advance(later, result.order), failCall)
 }
 
 function createOrder(ordering: Ordering, replaced: HostCertificate['issued']): Step {
@@ -107,11 +102,11 @@ function createOrder(ordering: Ordering, replaced: HostCertificate['issued']): S
     ordering,
     [call, 'url'],
     ({ url }, { wallMs }) => store(ordering, { order: { ...order, url, startedMs: wallMs } }),
-    ({ wallMs }, problem) =>
+    (later, problem) =>
       // The authority refuses `replaces` if another order has replaced the certificate already.
       replaces !== '' && !problem.isTemporary && problem.type !== 'rateLimited'
-        ? createOrder({ ...ordering, wallMs }, undefined)
-        : failOrder({ ...ordering, wallMs }, problem),
+        ? createOrder(later, undefined)
+        : failOrder(later, problem),
   )
 }
 
@@ -190,11 +185,11 @@ function callAndPoll(ordering: Ordering, call: Call): Step {
     ordering,
     [call, 'done'],
     (_, { wallMs }) => ({ kind: 'wait', untilMs: wallMs + POLL_MS }),
-    ({ wallMs }, problem) =>
+    (later, problem) =>
       // Both types mean that an earlier call has arrived.
       ['conflict', 'orderNotReady'].includes(problem.type)
-        ? poll({ ...ordering, wallMs }, 0)
-        : failCall({ ...ordering, wallMs }, problem),
+        ? poll(later, 0)
+        : failCall(later, problem),
   )
 }
 
@@ -231,7 +226,7 @@ function download(ordering: Ordering, url: string): Step {
         store(ordering, { issued, order: undefined, failure: undefined, refusedMs: [] }),
       )
     },
-    ({ wallMs }, problem) => failCall({ ...ordering, wallMs }, problem),
+    failCall,
   )
 }
 

@@ -10,7 +10,12 @@
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
+import {
+  type Endpoint,
+  emptyEndpoint,
+  type NetworkService,
+  type NodePath,
+} from '../../proto/gen/dispatcher.ts'
 import type {
   Attachment,
   Network,
@@ -47,6 +52,8 @@ type Attached = {
   readonly containerIds: ReadonlySet<string>
   readonly networkIds: ReadonlySet<string>
 }
+
+type Place = { readonly on: NetworkAddress; readonly network: Network; readonly node: Node }
 
 const NO_IDS: ReadonlySet<string> = new Set()
 
@@ -162,9 +169,10 @@ export class NetworkBook {
     this.#put(id, networks, (table, on) => {
       if (task === undefined || on === undefined) return table.putEndpoint(id, undefined)
       const { network } = table
+      const node = view.nodes.get(task.nodeId)
       const { endpoint, routedOn } =
         isolate('services', task.serviceId, () => ({
-          endpoint: endpointOf(task, { on, network, node: view.nodes.get(task.nodeId) }),
+          endpoint: node && endpointOf(task, { on, network, node }),
           routedOn: isOnlyRouted(table, task) ? task.nodeId : undefined,
         })) ?? {}
       return table.putEndpoint(id, endpoint, routedOn)
@@ -182,7 +190,7 @@ export class NetworkBook {
     const node = view.nodes.get(id)
     const ends = node?.ingressAddress === undefined ? [] : [node.ingressAddress]
     this.#put(id, ends, (table, on) =>
-      table.putEndpoint(id, node && on && nodeEndpointOf(node, on, table.network)),
+      table.putEndpoint(id, node && on && newEndpoint(id, { on, network: table.network, node })),
     )
   }
 
@@ -203,7 +211,7 @@ export class NetworkBook {
         .flatMap(({ address }) => address ?? [])
       this.#put(id, places, (table, on) => {
         const { network } = table
-        return table.putEndpoint(id, node && on && standaloneEndpointOf(node, id, { on, network }))
+        return table.putEndpoint(id, node && on && standaloneEndpointOf(id, { on, network, node }))
       })
       const named = places.map(({ networkId }) => ({ networkId, addresses: [] }))
       this.#put(aliasId(id), named, (table, on) =>
@@ -305,27 +313,25 @@ function isOnlyRouted(table: NetworkTable, { serviceId, endpoint }: Task): boole
 }
 
 /**
- * Returns the endpoint of a task. Returns undefined if the task cannot be reached, because its node
- * was removed or has no address yet.
+ * Returns an endpoint without a name or a service, which is all that a node itself has on the
+ * ingress network. Returns undefined until the node's address for overlay traffic is known.
  */
-function endpointOf(
-  task: Task,
-  place: {
-    readonly on: NetworkAddress
-    readonly network: Network
-    readonly node: Node | undefined
-  },
-): Endpoint | undefined {
-  const { on, network, node } = place
-  const nodeAddr = node === undefined ? '' : getDataPathAddr(node)
-  if (node === undefined || nodeAddr === '') return undefined
+function newEndpoint(id: string, { on, network, node }: Place): Endpoint | undefined {
+  const nodeAddr = getDataPathAddr(node)
+  if (nodeAddr === '') return undefined
+  const addresses = on.addresses.map(withoutPrefixLength)
+  return { ...emptyEndpoint, id, nodeAddr, addresses, path: pathOf(node, network) }
+}
+
+function endpointOf(task: Task, place: Place): Endpoint | undefined {
+  const { network, node } = place
+  const endpoint = newEndpoint(task.id, place)
+  if (endpoint === undefined) return undefined
   const isDown = node.status?.state === 'down'
   const isMeantToRun = task.desiredState === 'running' && !isDown
   const isUp = isMeantToRun && getState(task) === 'running'
   return {
-    id: task.id,
-    nodeAddr,
-    addresses: on.addresses.map(withoutPrefixLength),
+    ...endpoint,
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isUp && !task.canary,
@@ -338,7 +344,6 @@ function endpointOf(
     hostname: network.spec?.ingress ? '' : hostnameOf(task, node),
     exposedPort: network.spec?.ingress ? getExposedPort(task) : 0,
     canary: isUp && task.canary,
-    path: pathOf(node, network),
   }
 }
 
@@ -371,58 +376,12 @@ function isAwaited({ spec, status, succession }: Task): boolean {
   return status?.health !== undefined || (first !== undefined && first !== 'NONE')
 }
 
-/**
- * Returns the endpoint that represents the node itself on the ingress network. Returns undefined if
- * the node has no address yet.
- */
-function nodeEndpointOf(
-  node: Node,
-  { addresses }: NetworkAddress,
-  network: Network,
-): Endpoint | undefined {
-  const nodeAddr = getDataPathAddr(node)
-  if (nodeAddr === '') return undefined
-  return {
-    id: node.id,
-    nodeAddr,
-    addresses: addresses.map(withoutPrefixLength),
-    serviceId: '',
-    name: '',
-    serving: false,
-    starting: false,
-    lost: false,
-    hostname: '',
-    exposedPort: 0,
-    canary: false,
-    path: pathOf(node, network),
-  }
-}
-
-/**
- * Returns a standalone container's endpoint on the network. Returns undefined until its host's
- * address for overlay traffic is known.
- */
-function standaloneEndpointOf(
-  node: Node,
-  id: string,
-  { on, network }: { readonly on: NetworkAddress; readonly network: Network },
-): Endpoint | undefined {
-  const nodeAddr = getDataPathAddr(node)
-  if (nodeAddr === '') return undefined
-  return {
-    id,
-    nodeAddr,
-    addresses: on.addresses.map(withoutPrefixLength),
-    serviceId: aliasId(id),
-    name: findAttachment(node, id, network)?.name ?? '',
-    serving: node.status?.state !== 'down',
-    starting: false,
-    lost: false,
-    hostname: '',
-    exposedPort: 0,
-    canary: false,
-    path: pathOf(node, network),
-  }
+function standaloneEndpointOf(id: string, place: Place): Endpoint | undefined {
+  const { network, node } = place
+  const endpoint = newEndpoint(id, place)
+  if (endpoint === undefined) return undefined
+  const name = findAttachment(node, id, network)?.name ?? ''
+  return { ...endpoint, serviceId: aliasId(id), name, serving: node.status?.state !== 'down' }
 }
 
 /**

@@ -128,19 +128,12 @@ export class NodeStatus {
   }
 
   /**
-   * Pauses or resumes the clock that measures how long nodes have been silent. The clock is paused
-   * while the other managers cannot reach this manager, so that no node is marked as down in the
-   * meantime.
-   */
-  setPaused(isHeld: boolean): void {
-    this.#isPaused = isHeld
-  }
-
-  /**
    * Sets the current monotonic time. Call it before any other method in each iteration of the main
-   * loop.
+   * loop. The clock that measures how long nodes have been silent `isPaused` while the other managers
+   * cannot reach this manager, so that no node is marked as down in the meantime.
    */
-  tick(nowMs: number): void {
+  tick(nowMs: number, isPaused = false): void {
+    this.#isPaused = isPaused
     this.#contacts.tick(nowMs)
     if (!this.#isPaused) this.#nowMs = this.#time.at(nowMs)
   }

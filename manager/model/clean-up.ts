@@ -7,7 +7,7 @@ import {
   formatReference,
   type ImageReference,
 } from '../../lib/docker/image-reference.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
 import { emptyTask, type Node, type Service } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec } from '../../proto/gen/specs.ts'
@@ -33,8 +33,7 @@ export function findNeeded(
   if (node === undefined)
     throw new SwarmError('not-found', `node ${nodeId} is not part of the swarm`)
   if (Math.max(images.length, volumes.length) > CLEAN_UP_CANDIDATES_MAX)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `a node may ask about at most ${CLEAN_UP_CANDIDATES_MAX} images or volumes at once`,
     )
   const services = [...view.services.list()]

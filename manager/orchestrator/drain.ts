@@ -14,8 +14,6 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { toStable, type Version } from '../model/routes/canary.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
-import { withSuccession } from '../model/succession/succession.ts'
-import { newTask } from '../model/task.ts'
 import { isResuming, waitsForOperation } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -32,7 +30,7 @@ import {
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
 import {
-  createTask,
+  createSuccessor,
   endTasks,
   getPlaceDeadlineMs,
   isPrepared,
@@ -228,17 +226,11 @@ function getRecheckMs({ now }: Round, staying: readonly Task[]): number | undefi
 }
 
 function prepareSuccessor({ round, service }: Drain, slot: Slot, task: Task): Change {
-  const version = versionFor(service, task)
-  const made = newTask(
-    version,
-    {
-      slot: slot.number,
-      nodeId: '',
-      desired: 'ready',
-      after: slot.tasks.at(-1),
-      replaces: task,
-    },
-    round,
-  )
-  return createTask(withSuccession(round.view, version, made, task))
+  return createSuccessor(round, versionFor(service, task), {
+    slot: slot.number,
+    nodeId: '',
+    desired: 'ready',
+    after: slot.tasks.at(-1),
+    replaces: task,
+  })
 }

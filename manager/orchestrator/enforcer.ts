@@ -9,18 +9,18 @@
  * enforcer stops and replaces the task itself.
  */
 
-import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { emptyResources } from '../../proto/gen/types.ts'
-import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { newError } from '../../rules/reasons/codes.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { isMisplaced } from '../model/outdated-task.ts'
+import { isHolding } from '../model/reservations.ts'
 import { fitsResources, subtractResources } from '../model/resources.ts'
 import { getNeeds } from '../model/room.ts'
 import { toVersionOf } from '../model/routes/canary.ts'
-import { compareAge, getState, withManagerState } from '../model/task.ts'
+import { compareAge, withManagerState } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -41,7 +41,7 @@ export function newEnforcer(): Reconcile {
   return newReconciler({
     listTouched: (round) => {
       if (round.changed.all) waiting.clear()
-      budgets.begin(round)
+      budgets.begin()
       return listTouched(round, waiting)
     },
     reconcileKey: (round, nodeId) => reconcileKey(round, nodeId, { budgets, waiting }),
@@ -77,7 +77,6 @@ function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<strin
  * `maxUnavailable` limit. The counts are reset for each pass over the nodes.
  */
 class Budgets {
-  #round: Round | undefined
   readonly #left: Map<string, number> = new Map()
   /**
    * The ids of the tasks that the enforcer decided to stop in this run. The store does not reflect
@@ -85,8 +84,7 @@ class Budgets {
    */
   readonly #taken: Set<string> = new Set()
 
-  begin(round: Round): void {
-    this.#round = round
+  begin(): void {
     this.#left.clear()
     this.#taken.clear()
   }
@@ -95,8 +93,7 @@ class Budgets {
    * Returns whether the task can be stopped without exceeding the service's limit on unavailable
    * tasks (the disruption budget). If so, the task is counted towards that limit.
    */
-  take(service: Service, task: Task): boolean {
-    const round = defined(this.#round, 'a round is in progress')
+  take(round: Round, service: Service, task: Task): boolean {
     const others = [...round.view.tasks.by('service', service.id)].filter(
       (other) => !this.#taken.has(other.id),
     )
@@ -126,7 +123,7 @@ function reconcileKey(round: Round, nodeId: string, { budgets, waiting }: Memory
     if (isAllowed) {
       available = subtractResources(available, reserved)
       allowed.push(task)
-    } else if (service === undefined || budgets.take(service, task)) rejected.push(task)
+    } else if (service === undefined || budgets.take(round, service, task)) rejected.push(task)
     else waiting.set(service.id, (waiting.get(service.id) ?? new Set()).add(nodeId))
   }
   return {
@@ -173,11 +170,6 @@ function reject({ now, wallMs }: Round, task: Task): Change {
 function listWantedOn(view: View, node: Node): readonly Task[] {
   const startMs = (task: Task): number => task.runningClusterMs || Number.MAX_SAFE_INTEGER
   return [...view.tasks.by('node', node.id)]
-    .filter((task) => isWanted(task.desiredState) && isPlaced(task))
+    .filter((task) => isWanted(task.desiredState) && isHolding(task))
     .sort((left, right) => startMs(left) - startMs(right) || compareAge(left, right))
-}
-
-function isPlaced(task: Task): boolean {
-  const state = getState(task)
-  return compareTaskState(state, 'assigned') >= 0 && !isTerminal(state)
 }

@@ -11,8 +11,7 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { isGlobal, isScheduled } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
-import { withSuccession } from '../model/succession/succession.ts'
-import { getState, isOfOldIteration, newTask } from '../model/task.ts'
+import { getState, isOfOldIteration } from '../model/task.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -20,7 +19,7 @@ import { findLostMs, getGiveUpMs } from './lost-tasks.ts'
 import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { listRedundant } from './restart-policy.ts'
 import {
-  createTask,
+  createSuccessor,
   desiredInSlot,
   endTasks,
   isFilled,
@@ -118,8 +117,8 @@ export function reconcileNode(
   // `restart.ts` starts the task of a returning node, after it has looked at the dependencies.
   const isReturning = tasks.length > 0 && (service.spec?.dependencies.length ?? 0) > 0
   const desired = isReturning ? 'ready' : desiredInSlot(round, service, all)
-  const made = newTask(service, { slot: 0, nodeId, desired, after: all.at(-1) }, round)
-  return { changes: [createTask(withSuccession(round.view, service, made, all.at(-1)))] }
+  const after = all.at(-1)
+  return { changes: [createSuccessor(round, service, { slot: 0, nodeId, desired, after }, after)] }
 }
 
 /**

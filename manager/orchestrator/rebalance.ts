@@ -165,15 +165,11 @@ type Spread = { readonly loads: readonly NodeLoad[]; readonly levels: readonly L
  * spread preferences, such as zones, just as in the scheduler.
  */
 function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread {
-  const byNode = new Map<string, Task[]>()
-  for (const { tasks } of slots) {
+  const counted = slots.flatMap(({ tasks }) => {
     const wanted = listWanted(tasks)
-    const task = wanted.find(isMoving) ?? wanted[0]
-    if (task === undefined) continue
-    const there = byNode.get(task.nodeId)
-    if (there === undefined) byNode.set(task.nodeId, [task])
-    else there.push(task)
-  }
+    return wanted.find(isMoving) ?? wanted[0] ?? []
+  })
+  const byNode = Map.groupBy(counted, ({ nodeId }) => nodeId)
   const preferences = service.spec?.task?.placement?.preferences ?? []
   return {
     loads: [...view.nodes.list()].map((node) => ({ node, tasks: byNode.get(node.id) ?? [] })),

@@ -16,8 +16,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { toStable } from '../model/routes/canary.ts'
-import { withSuccession } from '../model/succession/succession.ts'
-import { getState, newTask } from '../model/task.ts'
+import { getState } from '../model/task.ts'
 import { mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -27,7 +26,7 @@ import { isServing } from './disruption.ts'
 import { isLeaving } from './draining-tasks.ts'
 import { CHANGES_PER_ROUND, type KeyOutcome, NOTHING, newServiceReconciler } from './reconciler.ts'
 import {
-  createTask,
+  createSuccessor,
   desiredInSlot,
   endTasks,
   isFilled,
@@ -86,8 +85,7 @@ function createInSlot(
   const others = listSlotTasks(round.view, `${service.id}/${number}`)
   const desired = desiredInSlot(round, service, others)
   const after = others.at(-1)
-  const made = newTask(service, { slot: number, nodeId: '', desired, after }, round)
-  return createTask(withSuccession(round.view, service, made, sibling))
+  return createSuccessor(round, service, { slot: number, nodeId: '', desired, after }, sibling)
 }
 
 /** Returns the slots to keep when the service is scaled down to `count` replicas. */

@@ -30,15 +30,7 @@ import { listAbsences } from '../model/returning-dependencies.ts'
 import { toVersionOf } from '../model/routes/canary.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
-import { withSuccession } from '../model/succession/succession.ts'
-import {
-  getState,
-  isExcusedFailure,
-  isJobTask,
-  newTask,
-  wasEnforced,
-  withDesired,
-} from '../model/task.ts'
+import { getState, isExcusedFailure, isJobTask, wasEnforced, withDesired } from '../model/task.ts'
 import {
   isClosed,
   listUserTasks,
@@ -58,7 +50,7 @@ import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from
 import { endedDueToNode, shouldRestart } from './restart-policy.ts'
 import { reconcileMissing, willBeUpdated } from './returning-tasks.ts'
 import {
-  createTask,
+  createSuccessor,
   endTasks,
   getFreeMs,
   isMissing,
@@ -285,25 +277,21 @@ export function replaceTask(
     task.madeByUpdate && !isTaskDirty(task, service, round.view.nodes.get(task.nodeId))
   const delayedMs = isAttempt ? round.now + getRestartDelayMs(task) : 0
   const version = versionFor(service, task)
-  const successor = newTask(
-    version,
-    {
-      slot: task.slot,
-      nodeId: task.slot === 0 ? task.nodeId : '',
-      desired: 'ready',
-      after: tasks.at(-1),
-      replaces: task,
-      // The old task may still have been waiting out its restart delay when its node was lost. If
-      // so, its replacement waits for the rest of that delay.
-      startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
-      restartsInRow: countInRowAfter(version, task, loss),
-      // If a node outage or drain hits an update's new task before it has run, the update waits for
-      // this replacement instead.
-      madeByUpdate: isOfUpdate && loss !== 'ended' && task.runningClusterMs === 0,
-    },
-    round,
-  )
-  return [lost, createTask(withSuccession(round.view, version, successor, task))]
+  const successor = createSuccessor(round, version, {
+    slot: task.slot,
+    nodeId: task.slot === 0 ? task.nodeId : '',
+    desired: 'ready',
+    after: tasks.at(-1),
+    replaces: task,
+    // The old task may still have been waiting out its restart delay when its node was lost. If
+    // so, its replacement waits for the rest of that delay.
+    startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
+    restartsInRow: countInRowAfter(version, task, loss),
+    // If a node outage or drain hits an update's new task before it has run, the update waits for
+    // this replacement instead.
+    madeByUpdate: isOfUpdate && loss !== 'ended' && task.runningClusterMs === 0,
+  })
+  return [lost, successor]
 }
 
 /**
@@ -427,17 +415,12 @@ function replaceUnstarted(
   task: Task,
 ): readonly Change[] {
   const { slot, nodeId } = task
-  const successor = newTask(
-    service,
-    {
-      slot,
-      nodeId: slot === 0 ? nodeId : '',
-      desired: 'ready',
-      after: tasks.at(-1),
-      replaces: task,
-    },
-    round,
-  )
-  const next = withSuccession(round.view, service, successor, task)
-  return [...endTasks([task], 'shutdown', round.now), createTask(next)]
+  const successor = createSuccessor(round, service, {
+    slot,
+    nodeId: slot === 0 ? nodeId : '',
+    desired: 'ready',
+    after: tasks.at(-1),
+    replaces: task,
+  })
+  return [...endTasks([task], 'shutdown', round.now), successor]
 }

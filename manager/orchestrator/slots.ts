@@ -15,7 +15,15 @@ import { isScheduled } from '../model/mode.ts'
 import { getVersion, type Version } from '../model/routes/canary.ts'
 import { findStackName } from '../model/stacks.ts'
 import { isWaiting } from '../model/start-order.ts'
-import { compareAge, getState, isDead, withDesired } from '../model/task.ts'
+import { withSuccession } from '../model/succession/succession.ts'
+import {
+  compareAge,
+  getState,
+  isDead,
+  newTask,
+  type TaskOrigin,
+  withDesired,
+} from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -220,6 +228,16 @@ export function endTasks(
 
 export function createTask(task: Task): Change {
   return { kind: 'create', table: 'tasks', object: task }
+}
+
+/** Creates a task that is expected to behave like `model`. By default, that is the task it replaces. */
+export function createSuccessor(
+  round: Round,
+  service: Service,
+  origin: TaskOrigin,
+  model: Task | undefined = origin.replaces,
+): Change {
+  return createTask(withSuccession(round.view, service, newTask(service, origin, round), model))
 }
 
 export function updateTask(task: Task): Change {

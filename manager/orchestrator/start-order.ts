@@ -12,12 +12,11 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { isAwaited, listReachable } from '../model/checkpoints/sets.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
+import { findService } from '../model/named-service.ts'
 import { matchesPlacement, newDirtyTest } from '../model/outdated-task.ts'
 import { CHECKPOINT_WAIT, isWaiting, listAwaited } from '../model/start-order.ts'
 import { getState, isOfOldIteration } from '../model/task.ts'
 import type { Reconcile, Round } from '../store/round.ts'
-import { nameKey } from '../store/schema.ts'
-import type { View } from '../store/view.ts'
 import { mayStart } from './global.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { findFinished, isMissing, isUnplaced, listSlots, type Slot } from './slots.ts'
@@ -73,7 +72,7 @@ export function listAffected(
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAffected = (id: string): boolean =>
     (view.services.get(id)?.waitsFor ?? []).some((name) =>
-      changedIds.has(findByName(view, name)?.id),
+      changedIds.has(findService(view, name)?.id),
     )
   // If a task of any dependency has changed, recheck all of `waiting`, because dependencies can
   // form chains.
@@ -98,11 +97,6 @@ function reconcileKey(round: Round, service: Service): KeyOutcome {
   return { changes: [{ kind: 'update', table: 'services', object }] }
 }
 
-export function findByName(view: View, name: string): Service | undefined {
-  const [service] = view.services.by('name', nameKey(name))
-  return service
-}
-
 /**
  * Returns whether a dependency is met. A dependency names a target service and a condition that the
  * target must reach. The dependency also counts as met in these cases:
@@ -117,7 +111,7 @@ function isMet(
   { service: name, condition, optional }: ServiceDependency,
   waitsFor: readonly string[],
 ): boolean {
-  const service = findByName(round.view, name)
+  const service = findService(round.view, name)
   if (service === undefined) return optional || !waitsFor.includes(name)
   if (optional && isStuck(round, service)) return true
   if (isWaiting(service)) return false
@@ -174,7 +168,7 @@ export function newCurrentTest({ view }: Round, service: Service): (task: Task) 
 function isStuck(round: Round, service: Service): boolean {
   if (isWaiting(service))
     return listAwaited(service).some(({ service: name, optional }) => {
-      const other = findByName(round.view, name)
+      const other = findService(round.view, name)
       return !optional && (other === undefined || isStuck(round, other))
     })
   const tasks = [...round.view.tasks.by('service', service.id)]

@@ -9,12 +9,13 @@
 
 import type { Service, UpdateStatus } from '../../proto/gen/objects.ts'
 import { hasReason, newMessage } from '../../rules/reasons/codes.ts'
+import { findService } from '../model/named-service.ts'
 import { awaitsCheckpoint, describeWait, isWaiting, listAwaited } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import { findCurrentStatus, isPaused } from '../model/update-status.ts'
 import type { Round } from '../store/round.ts'
 import { findFinished, listSlots } from './slots.ts'
-import { findByName, newCurrentTest } from './start-order.ts'
+import { newCurrentTest } from './start-order.ts'
 import { STALL_MS } from './update-stall.ts'
 
 const CAUSE = 'due to its dependencies'
@@ -54,7 +55,7 @@ export function assessWait(round: Round, service: Service, status: UpdateStatus)
 
 function awaitsCanary(round: Round, service: Service): boolean {
   return listAwaited(service).some(({ service: name }) => {
-    const other = findByName(round.view, name)
+    const other = findService(round.view, name)
     if (other === undefined) return false
     return isWaiting(other) ? awaitsCanary(round, other) : other.canary !== undefined
   })
@@ -74,7 +75,7 @@ export function isWaitOver(service: Service): boolean {
  */
 function findFailure(round: Round, service: Service): string | undefined {
   for (const { service: name, optional } of listAwaited(service)) {
-    const other = optional ? undefined : findByName(round.view, name)
+    const other = optional ? undefined : findService(round.view, name)
     if (other === undefined) continue
     const failure = isWaiting(other)
       ? findFailure(round, other)

@@ -1,14 +1,9 @@
 /** Finds the stacks that cannot follow their branch, or whose newest commit has failed. */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { shortCommit } from '../../rules/git-settings.ts'
-import {
-  type Branch,
-  findFailedHead,
-  labelsOfStack,
-  toBranch,
-} from '../model/following/branches.ts'
+import { type Branch, findFailedHead, toBranch } from '../model/following/branches.ts'
 import type { Facts } from './facts.ts'
-import type { Problem } from './problem.ts'
+import { type Problem, subjectOfStack } from './problem.ts'
 
 /** A server that is away for a moment is no problem, because the leader tries again. */
 const PATIENCE_MS = MINUTE_MS
@@ -18,7 +13,7 @@ export function findBranchProblems({ view }: Facts): readonly Problem[] {
     const { stack, following } = branch
     const found =
       following.pause === 'none' ? (findTrouble(branch) ?? findFailure(branch)) : undefined
-    const subject = { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) } as const
+    const subject = subjectOfStack(stack)
     return found ? [{ check: 'following', severity: 'problem', subject, ...found }] : []
   })
 }

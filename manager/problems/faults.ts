@@ -30,20 +30,13 @@ function toProblem(view: View, fault: Fault): Problem {
     severity: 'problem',
     subject,
   } as const
-  if (table === '')
-    return {
-      ...common,
-      title: `the managers' work on ${parts} pauses because of a bug`,
-      cause: reason,
-      fix: REPORT,
-    }
-  if (table === 'checks')
-    return {
-      ...common,
-      title: `the list of problems is incomplete because of a bug in ${id}`,
-      cause: reason,
-      fix: REPORT,
-    }
+  if (table === '' || table === 'checks') {
+    const title =
+      table === ''
+        ? `the managers' work on ${parts} pauses because of a bug`
+        : `the list of problems is incomplete because of a bug in ${id}`
+    return { ...common, title, cause: reason, fix: REPORT }
+  }
   const name =
     subject === ADMINISTRATORS ? describe(view, fault) : `${subject.kind} ${subject.name}`
   return {

@@ -6,6 +6,7 @@
 import { crc32c } from '../../lib/crc32c.ts'
 import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { Labels } from '../model/access/access.ts'
+import { labelsOfStack } from '../model/following/branches.ts'
 import { nameOfNode } from '../model/node.ts'
 
 /** The areas of problems. The list has this order, so an area comes before those that need it. */
@@ -120,6 +121,10 @@ export function subjectOfNode(node: Node): Subject {
 export function subjectOfService({ id, spec }: Service): Subject {
   const { name = id, labels = SWARM.labels } = spec?.annotations ?? {}
   return { kind: 'service', id, name, labels }
+}
+
+export function subjectOfStack(stack: string): Subject {
+  return { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) }
 }
 
 /** Returns the title and the cause as one line. */

@@ -225,7 +225,6 @@ function listOutsideCauses(
 
 /** Returns the ailing nodes that could otherwise take a task which waits for a node. */
 function listBlockingNodes({ ailing }: Context, task: Task): readonly Node[] {
-  if (getState(task) !== 'pending') return []
   const constraints = parseConstraints(task.spec?.placement)
   const blocking: Node[] = []
   for (const node of ailing) {

@@ -1,7 +1,7 @@
 /** Finds the stacks whose services lack the stored variables, and previews that are stuck. */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { CLAIMS } from '../model/claims/table.ts'
-import { findBranch, labelsOfStack } from '../model/following/branches.ts'
+import { findBranch } from '../model/following/branches.ts'
 import { formatNames } from '../model/routes/status.ts'
 import {
   describeRemoval,
@@ -14,9 +14,11 @@ import {
 import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
-import { type Problem, WARNING_DELAY_MS } from './problem.ts'
+import { type Problem, subjectOfStack, WARNING_DELAY_MS } from './problem.ts'
 
 const DATA_DELAY_MS = 30 * MINUTE_MS
+
+type Finding = Pick<Problem, 'key' | 'title' | 'cause' | 'fix'> & Partial<Problem>
 
 /** A stack that follows a branch is deployed by itself, and `branches.ts` reports its failures. */
 export function findVariableProblems({ view }: Facts): readonly Problem[] {
@@ -32,7 +34,7 @@ export function findVariableProblems({ view }: Facts): readonly Problem[] {
       key: `variables ${stack}`,
       check: 'services',
       severity: 'warning',
-      subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
+      subject: subjectOfStack(stack),
       title: `the stored variables of stack ${stack} are not deployed`,
       cause: `they have changed since its last deployment, or the stack was rolled back${describeAuthors(view, stack)}`,
       fix: `in the folder of its Compose file, run: tsswarm stack deploy ${stack}`,
@@ -55,81 +57,65 @@ export function listLosingPreviews(view: View, name: string): readonly string[] 
     .map((stack) => `preview ${stack} held`)
 }
 
-function findDataProblems(view: View, { stack, preview }: PreviewSettings): readonly Problem[] {
-  const { data } = preview
-  if (data === undefined || data.state === 'ready') return []
-  const common = {
-    key: `preview ${stack} data ${data.state === 'failed' ? 'failed' : 'late'}`,
-    check: 'services',
-    severity: 'warning',
-    subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
-  } as const
+export function findPreviewProblems({ view }: Facts): readonly Problem[] {
+  return listPreviews(view).flatMap((settings): readonly Problem[] => {
+    const found = checkPreview(view, settings)
+    const subject = subjectOfStack(settings.stack)
+    return found ? [{ check: 'services', severity: 'warning', subject, ...found }] : []
+  })
+}
+
+function checkPreview(view: View, settings: PreviewSettings): Finding | undefined {
+  const { stack, preview } = settings
+  const state = getPreviewState(view, preview)
+  if (state === 'waiting') return checkData(view, settings)
+  const key = `preview ${stack} ${state}`
+  const lost = listLostVolumes(view, stack).map(({ name }) => name)
+  if (lost.length > 0)
+    return {
+      key,
+      severity: 'problem',
+      title: `preview ${stack} has lost the data in ${formatNames(lost)}`,
+      cause: 'the swarm was restored, and previews have no backups',
+      fix: `deploy it again with --expires to begin without data, or run 'tsswarm stack expire ${stack}'`,
+    }
+  if (state === 'held')
+    return {
+      key,
+      title: `preview ${stack} does not expire`,
+      cause: 'the swarm was restored, so its expiry may be outdated',
+      fix: `run 'tsswarm stack expire ${stack}' or 'tsswarm stack keep ${stack}'; its volumes stay either way`,
+    }
+  return {
+    key,
+    title: `preview ${stack} has expired, but is not removed yet`,
+    cause: describeRemoval(view, settings),
+    fix: 'remove the cause; the managers go on by themselves',
+    delayMs: WARNING_DELAY_MS,
+  }
+}
+
+function checkData(view: View, { stack, preview: { data } }: PreviewSettings): Finding | undefined {
+  if (data === undefined || data.state === 'ready') return undefined
   const expire = `run 'tsswarm stack expire ${stack}'`
   if (data.state === 'failed')
-    return [
-      {
-        ...common,
-        title: `preview ${stack} has got no data from stack ${data.source}`,
-        cause: data.error,
-        fix: `remove the cause and deploy it again with --data-from, or ${expire}`,
-      },
-    ]
+    return {
+      key: `preview ${stack} data failed`,
+      title: `preview ${stack} has got no data from stack ${data.source}`,
+      cause: data.error,
+      fix: `remove the cause and deploy it again with --data-from, or ${expire}`,
+    }
   const task = [...view.tasks.by('service', data.jobServiceId)].at(-1)
   const causes = {
     copying: 'its copies are still being made',
     cleaning: `the cleaning job ${data.job} has not ended${task?.status?.error ? `: ${task.status.error}` : ''}`,
     cleaned: 'a node has yet to delete a copy from before the cleaning',
   }
-  return [
-    {
-      ...common,
-      title: `preview ${stack} still waits for its data`,
-      cause: causes[data.state],
-      fix: `wait if there is much data, or ${expire}`,
-      delayMs: DATA_DELAY_MS,
-    },
-  ]
-}
-
-export function findPreviewProblems({ view }: Facts): readonly Problem[] {
-  return listPreviews(view).flatMap((settings): readonly Problem[] => {
-    const { stack, preview } = settings
-    const state = getPreviewState(view, preview)
-    if (state === 'waiting') return findDataProblems(view, settings)
-    const common = {
-      key: `preview ${stack} ${state}`,
-      check: 'services',
-      severity: 'warning',
-      subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
-    } as const
-    const lost = listLostVolumes(view, stack).map(({ name }) => name)
-    if (lost.length > 0)
-      return [
-        {
-          ...common,
-          severity: 'problem',
-          title: `preview ${stack} has lost the data in ${formatNames(lost)}`,
-          cause: 'the swarm was restored, and previews have no backups',
-          fix: `deploy it again with --expires to begin without data, or run 'tsswarm stack expire ${stack}'`,
-        },
-      ]
-    if (state === 'held')
-      return [
-        {
-          ...common,
-          title: `preview ${stack} does not expire`,
-          cause: 'the swarm was restored, so its expiry may be outdated',
-          fix: `run 'tsswarm stack expire ${stack}' or 'tsswarm stack keep ${stack}'; its volumes stay either way`,
-        },
-      ]
-    return [
-      {
-        ...common,
-        title: `preview ${stack} has expired, but is not removed yet`,
-        cause: describeRemoval(view, settings),
-        fix: 'remove the cause; the managers go on by themselves',
-        delayMs: WARNING_DELAY_MS,
-      },
-    ]
-  })
+  return {
+    key: `preview ${stack} data late`,
+    title: `preview ${stack} still waits for its data`,
+    cause: causes[data.state],
+    fix: `wait if there is much data, or ${expire}`,
+    delayMs: DATA_DELAY_MS,
+  }
 }

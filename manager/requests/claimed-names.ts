@@ -33,6 +33,8 @@ export type Write = {
   readonly after: View
   readonly body: NonNullable<WriteRequest['body']>
 }
+/** A write, with the specs that one service has before and after it. */
+type SpecWrite = Write & { readonly was: ServiceSpec | undefined; readonly is: ServiceSpec }
 export type ScopedKind = 'service' | 'secret' | 'config' | 'network'
 
 /**
@@ -73,19 +75,16 @@ function checkLoginName(caller: ApiCaller, view: View, name: string): void {
 export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   checkPorts(write.before, write.caller, was, is)
   if (!isScoped(write.caller)) return
-  checkAffinities(write, was, is)
-  checkAliases(write, was, is)
-  checkHosts(write, was, is)
-  checkLogins(write, was, is)
-  checkVolumes(write, was, is)
+  const change = { ...write, was, is }
+  checkAffinities(change)
+  checkAliases(change)
+  checkHosts(change)
+  checkLogins(change)
+  checkVolumes(change)
 }
 
 /** A login sends requests to any port of a service, past its routes, and shows the answers. */
-function checkLogins(
-  { caller, after }: Write,
-  was: ServiceSpec | undefined,
-  is: ServiceSpec,
-): void {
+function checkLogins({ caller, after, was, is }: SpecWrite): void {
   const listNamed = (spec: ServiceSpec | undefined): readonly RouteLogin[] =>
     listRoutes(after, spec).flatMap(({ logins }) => logins)
   const named = listNamed(is)
@@ -105,11 +104,7 @@ function checkLogins(
 }
 
 /** A volume without a home has no stored owner, but a rollback of its stack would mount it again. */
-function checkVolumes(
-  { caller, before }: Write,
-  was: ServiceSpec | undefined,
-  is: ServiceSpec,
-): void {
+function checkVolumes({ caller, before, was, is }: SpecWrite): void {
   const [kept, listClaims] = [listVolumeNames(was), CLAIMS.volumes(before)]
   const needed = [...listVolumeNames(is).keys()].filter((name) => {
     // `listNeededGrants` covers the names without the caller's prefix.
@@ -125,11 +120,7 @@ function checkVolumes(
  * A route on another scope's host would take a part of its requests, with its cookies. If an
  * administrator has divided a host, a caller may still add routes below its own paths.
  */
-function checkHosts(
-  { caller, before }: Write,
-  was: ServiceSpec | undefined,
-  is: ServiceSpec,
-): void {
+function checkHosts({ caller, before, was, is }: SpecWrite): void {
   const added = listAddedRoutes(before, was, is)
   if (added.length === 0) return
   const owned = new Map<Owner, boolean>()
@@ -187,11 +178,7 @@ function checkHosts(
  * An anti-affinity also keeps the other service away from this service's nodes, and an affinity
  * shows where the other service runs.
  */
-function checkAffinities(
-  { caller, after }: Write,
-  was: ServiceSpec | undefined,
-  is: ServiceSpec,
-): void {
+function checkAffinities({ caller, after, was, is }: SpecWrite): void {
   const stack = labelsOf(is).get(STACK_LABEL)
   const isOwn = (name: string): boolean => {
     const [known] = after.services.by('name', nameKey(name))
@@ -210,11 +197,7 @@ function checkAffinities(
 }
 
 /** On a shared network, an alias would attract the traffic for another stack's service. */
-function checkAliases(
-  { caller, after }: Write,
-  was: ServiceSpec | undefined,
-  is: ServiceSpec,
-): void {
+function checkAliases({ caller, after, was, is }: SpecWrite): void {
   const findStack = newForeignStackFinder(after, caller)
   for (const { target, aliases } of is.task?.networks ?? []) {
     if (isInScope(caller, labelsOf(after.networks.get(target)?.spec))) continue

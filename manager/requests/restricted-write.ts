@@ -12,7 +12,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
 import type { LoginChange } from '../../proto/gen/logins.ts'
 import type { Cluster, Service, Stack } from '../../proto/gen/objects.ts'
-import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { isServerDriver } from '../../rules/log-driver.ts'
 import {
   type ApiCaller,
@@ -64,7 +64,7 @@ import {
   getVolumePermission,
   withScopeLabels,
 } from './restricted-volumes.ts'
-import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
+import { type Annotated, isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
 import {
   checkMayExpire,
   checkRememberedRoutes,
@@ -73,7 +73,6 @@ import {
 
 type Body = Write['body']
 type CheckedWrite = Write & { readonly refusedIds?: ReadonlySet<string> | undefined }
-type Annotated = { readonly annotations: Annotations | undefined }
 
 /** The permission required for each kind of request. Unlisted requests are admin-only. */
 const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {

@@ -19,7 +19,7 @@ import { mapTables } from '../store/schema.ts'
 import type { TableName, Tables, TableView, TableViews, View } from '../store/view.ts'
 import type { Delivery, StoreEvent } from '../store/watch.ts'
 
-type Annotated = { readonly annotations: Annotations | undefined }
+export type Annotated = { readonly annotations: Annotations | undefined }
 type Readers = { readonly [K in TableName]: (caller: ApiCaller, object: Tables[K]) => boolean }
 
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
@@ -213,11 +213,6 @@ class FilteredTable<T> implements TableView<T> {
   }
 
   #filter(objects: Iterable<T>): readonly T[] {
-    const shown: T[] = []
-    for (const object of objects) {
-      const visible = this.#show(object)
-      if (visible !== undefined) shown.push(visible)
-    }
-    return shown
+    return Array.from(objects, (each) => this.#show(each)).filter((each) => each !== undefined)
   }
 }

@@ -45,14 +45,11 @@ import {
   checkUnusedByBackups,
 } from './validate-volumes.ts'
 
-type Kind = FileKind
-type Content = {
-  readonly annotations: Annotations | undefined
-  readonly data: Uint8Array
-  readonly template: boolean
-}
+type Version = Secret & { readonly spec: SecretSpec }
+/** The newest version of a secret or config, and the spec that is to follow it. */
+type Replacement = { readonly object: Secret; readonly spec: SecretSpec }
 
-const DATA_BYTES_MAX: Readonly<Record<Kind, number>> = {
+const DATA_BYTES_MAX: Readonly<Record<FileKind, number>> = {
   secret: SECRET_BYTES_MAX,
   config: CONFIG_BYTES_MAX,
 }
@@ -89,7 +86,7 @@ export const handleConfigRemove: Handle<ConfigRemove> = (view, { id }) => remove
 
 function update(
   view: View,
-  kind: Kind,
+  kind: FileKind,
   request: SecretUpdate | ConfigUpdate,
   context: HandlerContext,
 ): Handled {
@@ -99,7 +96,8 @@ function update(
   requireVersion(object, request.version)
   // Docker's client deploys a stack with such updates. One without data only hands the object over.
   if (request.spec?.data.length) checkTakeover(view, kind, object, request.spec.annotations)
-  if (request.replaceData) return replace(view, kind, { object, spec: request.spec }, context)
+  if (request.replaceData)
+    return replace(view, kind, { object, spec: request.spec ?? emptySecretSpec }, context)
   const before = object.spec ?? emptySecretSpec
   const annotations = takeLabels(before, request.spec)
   // Store nothing if the data and labels are unchanged, which is common when a stack is redeployed.
@@ -117,12 +115,12 @@ function update(
  */
 export function putVersion(
   view: View,
-  kind: Kind,
+  kind: FileKind,
   spec: SecretSpec,
   context: HandlerContext,
 ): {
   readonly changes: readonly Change[]
-  readonly object: Secret & { readonly spec: SecretSpec }
+  readonly object: Version
   readonly action: 'none' | 'create' | 'update'
 } {
   const versions = listVersions(view, kind, spec.annotations?.name ?? '')
@@ -135,7 +133,7 @@ export function putVersion(
   }
   if (isEqual(object.spec, spec))
     return { changes: [], object: { ...object, spec }, action: 'none' }
-  const [change, newest] = newVersion(kind, { object, spec, versions }, context)
+  const [change, newest] = newVersion(kind, { object, spec }, versions, context)
   return { changes: [change], object: newest, action: 'update' }
 }
 
@@ -146,14 +144,11 @@ export function putVersion(
  */
 function replace(
   view: View,
-  kind: Kind,
-  {
-    object,
-    spec = emptySecretSpec,
-  }: { readonly object: Secret; readonly spec: SecretSpec | undefined },
+  kind: FileKind,
+  { object, spec }: Replacement,
   context: HandlerContext,
 ): Handled {
-  const [change, newest] = newVersion(kind, { object, spec, versions: [object] }, context)
+  const [change, newest] = newVersion(kind, { object, spec }, [object], context)
   if (kind === 'secret' && newest.id !== object.id)
     checkReplaceablePassword(view, spec.annotations?.name ?? '')
   const users = referToVersions(view, [{ kind, object: newest }], context.now)
@@ -169,18 +164,11 @@ function replace(
  * that already use it, for example after a rollback, then do not have to restart.
  */
 function newVersion(
-  kind: Kind,
-  {
-    object,
-    spec,
-    versions,
-  }: {
-    readonly object: Secret
-    readonly spec: SecretSpec
-    readonly versions: readonly Secret[]
-  },
+  kind: FileKind,
+  { object, spec }: Replacement,
+  versions: readonly Secret[],
   { random }: HandlerContext,
-): readonly [Change, Secret & { readonly spec: SecretSpec }] {
+): readonly [Change, Version] {
   const name = object.spec?.annotations?.name ?? ''
   if (spec.annotations?.name !== name)
     throw new SwarmError('invalid-argument', `renaming ${kind} "${name}" is not supported`)
@@ -190,14 +178,14 @@ function newVersion(
       spec.template === version.spec?.template && equalBytes(spec.data, version.spec.data),
   )
   const generation = same?.id === object.id ? object.generation : object.generation + 1
-  const newest: Secret & { readonly spec: SecretSpec } =
+  const newest: Version =
     same === undefined
       ? { ...emptySecret, id: newId(random), generation, spec }
       : { ...same, generation, spec }
   return [{ kind: same ? 'update' : 'create', table: TABLES[kind], object: newest }, newest]
 }
 
-function remove(view: View, kind: Kind, id: string): Handled {
+function remove(view: View, kind: FileKind, id: string): Handled {
   const { spec } = getObject(view, kind, id)
   const name = spec?.annotations?.name ?? ''
   const ids = listVersions(view, kind, name).map((version) => version.id)
@@ -212,13 +200,13 @@ function remove(view: View, kind: Kind, id: string): Handled {
   }
 }
 
-function getObject(view: View, kind: Kind, id: string): Secret | Config {
+function getObject(view: View, kind: FileKind, id: string): Secret | Config {
   const object = view[TABLES[kind]].get(id)
   if (object === undefined) throw new SwarmError('not-found', `${kind} ${id} not found`)
   return object
 }
 
-function checkNew(view: View, kind: Kind, content: Content): void {
+function checkNew(view: View, kind: FileKind, content: SecretSpec): void {
   const name = content.annotations?.name ?? ''
   checkSecretName(name)
   checkContent(kind, content)
@@ -227,7 +215,7 @@ function checkNew(view: View, kind: Kind, content: Content): void {
     throw new SwarmError('already-exists', `${kind} ${name} already exists`, { facts: { name } })
 }
 
-function checkContent(kind: Kind, { annotations, data, template }: Content): void {
+function checkContent(kind: FileKind, { annotations, data, template }: SecretSpec): void {
   checkLabels(kind, annotations)
   const max = DATA_BYTES_MAX[kind]
   if (data.length < 1 || data.length >= max)
@@ -243,7 +231,7 @@ function checkContent(kind: Kind, { annotations, data, template }: Content): voi
  * Returns the name and labels to store when a secret or config is updated. Throws if the update
  * changes anything but the labels.
  */
-function takeLabels(before: Content, asked: Content | undefined): Annotations {
+function takeLabels(before: SecretSpec, asked: SecretSpec | undefined): Annotations {
   const annotations = asked?.annotations ?? emptyAnnotations
   const data = asked?.data ?? before.data
   const isSame = data.length === 0 || equalBytes(data, before.data)

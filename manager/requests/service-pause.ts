@@ -3,7 +3,7 @@
  * changes. The previous spec, which a rollback needs, is kept.
  */
 
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { ServicePause } from '../../proto/gen/control.ts'
 import type { UpdateStatus } from '../../proto/gen/objects.ts'
 import { newMessage } from '../../rules/reasons/codes.ts'
@@ -15,13 +15,9 @@ export const handleServicePause: Handle<ServicePause> = (view, request) => {
   if (service === undefined) throw new SwarmError('not-found', `service ${request.id} not found`)
   const status = findCurrentStatus(service)
   if (status === undefined || !(isUnderWay(status) || isPaused(status)))
-    throw new SwarmError(
-      'invalid-argument',
-      `service ${service.spec?.annotations?.name} has no unfinished update or rollback`,
-    )
+    throw refusal(`service ${service.spec?.annotations?.name} has no unfinished update or rollback`)
   if (service.canary !== undefined && request.isPaused)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `service ${service.spec?.annotations?.name} has a canary, which replaces no task: to keep it as it is, update the service with --promote manual`,
     )
   const reply = { id: service.id }

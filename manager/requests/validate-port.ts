@@ -7,8 +7,7 @@
  * refused.
  */
 
-import { defined } from '../../lib/assert.ts'
-import { findAddress, findSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
+import { findAddress, getSubnet, isInSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
@@ -18,12 +17,12 @@ import type { PortConfig } from '../../proto/gen/types.ts'
  * spaces.
  */
 const INTERFACE = /^[^\s:/]{1,15}$/
-const LOOPBACK = parseSubnet('127.0.0.0/8')
+const LOOPBACK = getSubnet('127.0.0.0/8')
 /**
  * A published port cannot be bound to a multicast, reserved or IPv6 link-local address. Link-local
  * addresses are refused because several interfaces of a node can have the same link-local address.
  */
-const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(parseSubnet)
+const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(getSubnet)
 
 export function checkPort(port: PortConfig): void {
   const { targetPort, publishedPort, protocol, publishMode } = port
@@ -62,10 +61,6 @@ function checkAddress({ address: text, protocol, preserveSource }: PortConfig): 
       'PreserveSource',
       `client addresses cannot be preserved on "${text}": this only works for IPv4 clients on other hosts`,
     )
-}
-
-function parseSubnet(text: string): Subnet {
-  return defined(findSubnet(text), 'a constant is well-formed')
 }
 
 function isInterface(name: string): boolean {

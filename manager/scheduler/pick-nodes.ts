@@ -7,20 +7,19 @@
  */
 
 import type { Task } from '../../proto/gen/objects.ts'
-import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import type { CodedError } from '../../rules/reasons/codes.ts'
 import { claimGeneric } from '../model/generic-resources.ts'
-import { getState, type NodeAssignment, withAssignment, withManagerState } from '../model/task.ts'
+import { findService } from '../model/named-service.ts'
+import { type NodeAssignment, withAssignment, withManagerState } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
-import { nameKey } from '../store/schema.ts'
 import { Candidates, type PlacementContext } from './candidates.ts'
 import type { ClusterIndex } from './cluster-index.ts'
-import { explain, type Requirement } from './filters.ts'
-import type { NodeInfo } from './node-info.ts'
+import { explain } from './filters.ts'
+import { isCounted, type NodeInfo } from './node-info.ts'
 import type { Pools } from './pool.ts'
 import { PoolRanking, type Ranking } from './ranking.ts'
-import type { Group, ServiceState, TrackedTask } from './service-state.ts'
+import type { Group, TrackedTask } from './service-state.ts'
 import { BranchRanking } from './spread-tree.ts'
 import { VolumeHomes } from './volume-homes.ts'
 
@@ -64,10 +63,7 @@ export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: n
   const around: PlacementContext = {
     nodes: index.nodes,
     now: round.now,
-    findTasks: (name) => {
-      const [service] = round.view.services.by('name', nameKey(name))
-      return index.nodesOf(service?.id)
-    },
+    findTasks: (name) => index.nodesOf(findService(round.view, name)?.id),
     isAnyShunning: () => index.hasAntiAffinities,
     findShunning: (name) => index.nodesToAvoid(name),
   }
@@ -97,12 +93,8 @@ export function placeGroup(group: Group, work: Work): GroupStatus {
  * task, the task is assigned. Otherwise it stays pending, and its status gives the reason.
  */
 function confirmFixed(group: Group, first: Task, work: Work): GroupStatus {
-  const candidates = new Candidates(
-    group,
-    first,
-    work.pools.get(first, work.round.view),
-    work.around,
-  )
+  const pool = work.pools.get(first, work.round.view)
+  const candidates = new Candidates(group, first, pool, work.around)
   for (; group.fixedNext < group.fixed.length; group.fixedNext++) {
     if (work.left <= 0) return 'untried'
     const known = group.fixed[group.fixedNext]
@@ -129,8 +121,7 @@ function confirm(known: TrackedTask, candidates: Candidates, work: Work): void {
     refuse(known, refusal, work)
     return
   }
-  const { service } = candidates
-  assign(known, { info, service, message: CONFIRMED, requirement: pool.requirement }, work)
+  assign(known, { info, candidates, message: CONFIRMED }, work)
   pool.enqueue(info.ordinal)
 }
 
@@ -138,18 +129,11 @@ function confirm(known: TrackedTask, candidates: Candidates, work: Work): void {
  * Chooses nodes for unassigned tasks, one at a time. Each task gets the best node at that moment.
  */
 function placeFree(group: Group, first: Task, work: Work): GroupStatus {
-  const candidates = new Candidates(
-    group,
-    first,
-    work.pools.get(first, work.round.view),
-    work.around,
-    countLeaving(group, work),
-  )
+  const pool = work.pools.get(first, work.round.view)
+  const candidates = new Candidates(group, first, pool, work.around, countLeaving(group, work))
   if (work.homes.concerns(first)) return placeAtHomes(group, candidates, work)
-  if (candidates.pool.fitCount === 0) return refuseAll(group, candidates, work)
+  if (pool.fitCount === 0) return refuseAll(group, candidates, work)
   const ranking = newRanking(candidates, first, work)
-  const { service } = candidates
-  const { requirement } = candidates.pool
   try {
     for (let at = 0; ; at++) {
       const known = group.free[at]
@@ -164,7 +148,7 @@ function placeFree(group: Group, first: Task, work: Work): GroupStatus {
         return refuseAll(group, candidates, work)
       }
       work.left -= 1
-      assign(known, { info, service, message: ASSIGNED, requirement }, work)
+      assign(known, { info, candidates, message: ASSIGNED }, work)
       ranking.placed(info)
     }
   } finally {
@@ -174,7 +158,6 @@ function placeFree(group: Group, first: Task, work: Work): GroupStatus {
 
 /** Places tasks one by one, because each slot may have volumes of its own. */
 function placeAtHomes(group: Group, candidates: Candidates, work: Work): GroupStatus {
-  const { service, pool } = candidates
   let status: GroupStatus = 'none'
   for (const known of group.free) {
     if (!known.isWaiting) continue
@@ -184,12 +167,8 @@ function placeAtHomes(group: Group, candidates: Candidates, work: Work): GroupSt
       refuse(known, choice, work)
       status = 'waiting'
     } else {
-      assign(
-        known,
-        { info: choice, service, message: ASSIGNED, requirement: pool.requirement },
-        work,
-      )
-      pool.enqueue(choice.ordinal)
+      assign(known, { info: choice, candidates, message: ASSIGNED }, work)
+      candidates.pool.enqueue(choice.ordinal)
     }
     // Tasks that wait as before cost nothing, or they would keep later ones from their turn.
     if (work.changes.length === length) continue
@@ -212,8 +191,7 @@ function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<Node
     const before = isWaiting ? round.view.tasks.get(task.replaces) : undefined
     const info = before && index.nodes.get(before.nodeId)
     if (before === undefined || info === undefined) continue
-    if (isWanted(before.desiredState) && !isTerminal(getState(before)))
-      counts.set(info, (counts.get(info) ?? 0) + 1)
+    if (isCounted(before)) counts.set(info, (counts.get(info) ?? 0) + 1)
   }
   return counts
 }
@@ -237,14 +215,12 @@ function newRanking(candidates: Candidates, { spec }: Task, work: Work): Ranking
 
 type Assignment = {
   readonly info: NodeInfo
-  readonly service: ServiceState
+  readonly candidates: Candidates
   readonly message: string
-  readonly requirement: Requirement
 }
 
-function assign(known: TrackedTask, at: Assignment, work: Work): void {
-  const { info, message, requirement } = at
-  const { generic } = requirement
+function assign(known: TrackedTask, { info, candidates, message }: Assignment, work: Work): void {
+  const { generic } = candidates.pool.requirement
   const total = info.node.description?.resources?.generic ?? []
   const assignment: NodeAssignment = {
     nodeId: info.node.id,
@@ -253,7 +229,7 @@ function assign(known: TrackedTask, at: Assignment, work: Work): void {
   const { now, wallMs } = work.round
   const assigned = withAssignment(known.task, assignment, { now, wallMs, message })
   work.changes.push({ kind: 'update', table: 'tasks', object: assigned })
-  work.index.place(known, assignment.generic, at)
+  work.index.place(known, assignment.generic, { info, service: candidates.service })
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import type { Identity, Quota, Token } from '../../../proto/gen/access.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
@@ -156,10 +156,7 @@ export function findPermissions(view: View, role: string): readonly string[] | u
 export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
   if (role === '' || role === 'admin') return { tokenId, narrowedTo }
   if (!isBuiltInRole(role))
-    throw new SwarmError(
-      'invalid-argument',
-      `"${role}" is not a built-in role: use ${[...BUILT_IN_ROLES.keys()].join(', ')}`,
-    )
+    throw refusal(`"${role}" is not a built-in role: use ${[...BUILT_IN_ROLES.keys()].join(', ')}`)
   const present = BUILT_IN_ROLES.get(narrowedTo) ?? PERMISSIONS
   if (BUILT_IN_ROLES.get(role)?.every((permission) => present.includes(permission)))
     return { tokenId, narrowedTo: role }

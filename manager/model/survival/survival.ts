@@ -12,8 +12,8 @@ import type {
   ServiceProtectionJson,
   WeaknessJson,
 } from '../../../rules/api/protection.ts'
-import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { findService } from '../named-service.ts'
 import { isProduction } from '../production.ts'
 import { findStackName } from '../stacks.ts'
 import { getState } from '../task.ts'
@@ -118,11 +118,6 @@ function listCalled(survey: Survey, service: Service): readonly Service[] {
       findService(view, host) ||
       survey.listByAlias(service, host),
   )
-}
-
-function findService(view: View, name: string): Service | undefined {
-  const [service] = view.services.by('name', nameKey(name))
-  return service
 }
 
 /** No service survives better than one that it needs, directly or through others. */
