@@ -8,10 +8,10 @@ import { MIRROR_SEEDS_FROM } from './swarm.ts'
 /** The search for each bug begins at the seed `from`. */
 const BUGS: readonly (Mutant & { readonly from: number })[] = [
   {
-    name: 'a restored swarm that prefers an older copy',
-    file: 'manager/volumes/search.ts',
-    search: '[-epoch, KINDS',
-    replacement: '[epoch, KINDS',
+    name: 'a restored swarm that does not search for newer copies',
+    file: 'manager/restore/restored-state.ts',
+    search: 'settings?.perNode ? undefined : { ...search, branchEpoch }',
+    replacement: 'undefined',
     caughtBy: 'CO1: a restored swarm uses older data',
     why: 'A restore of the swarm undoes a failover that came after its backup.',
     from: 258,
@@ -23,13 +23,14 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: ']',
     caughtBy: 'CO2: .* deletes its standby',
     why: 'A restore of a volume whose home is down deletes the last reachable copy.',
-    from: 10,
+    from: 7,
   },
   {
     name: 'settings that end when a file leaves them out',
-    file: 'manager/model/volumes/declared-settings.ts',
-    search: 'if (declared === undefined || ',
-    replacement: 'if (declared === undefined) return undefined\n  if (',
+    file: 'manager/model/volumes/stated-settings.ts',
+    search: 'const isNew = ',
+    replacement: 
+      'if (volume.declared && !declared) volume = { ...volume, settings: undefined, stated: undefined }\n  const isNew = ',
     caughtBy: 'CO3: .* loses its setting',
     why: 'A deployment without the second Compose file ends the standbys.',
     from: 1,
@@ -41,7 +42,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: 'false',
     caughtBy: 'CO4: a planned stop loses writes',
     why: 'A long reboot of the home loses the writes since the last copy.',
-    from: 47,
+    from: 162,
   },
   {
     name: 'a stated loss that ends at the last contact',
@@ -50,7 +51,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: '',
     caughtBy: 'CO5: the stated loss is only',
     why: 'A home that is cut off goes on writing until its fence stops the task.',
-    from: 39,
+    from: 12,
   },
   {
     name: 'a database that allows several writers',
