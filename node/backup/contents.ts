@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto'
 import { setImmediate as pause } from 'node:timers/promises'
 import type { BackupCatalog, SavedBlob } from '../../api/backup/swarm-backups.ts'
+import { ByteReader } from '../../engine/images/format/byte-reader.ts'
 import { messageOf, refusal } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { flagAt, integerAt, type Json, objectsAt, parseJson, textAt } from '../../lib/json/json.ts'
@@ -14,7 +15,6 @@ import { SnapshotReader } from '../../manager/store/snapshot.ts'
 import type { Store } from '../../manager/store/store.ts'
 import { migrate } from '../../migrations/store/migrate.ts'
 import type { KeyAndCertificate } from '../io/signing.ts'
-import { ByteReader } from './byte-reader.ts'
 import { newDamage, newTooNew, unseal } from './envelope.ts'
 
 const LENGTH_BYTES = 4
