@@ -14,7 +14,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     replacement: 'undefined',
     caughtBy: 'CO1: a restored swarm uses older data',
     why: 'A restore of the swarm undoes a failover that came after its backup.',
-    from: 258,
+    from: 273,
   },
   {
     name: 'a standby that goes with the replaced data',
@@ -29,7 +29,7 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     name: 'settings that end when a file leaves them out',
     file: 'manager/model/volumes/stated-settings.ts',
     search: 'const isNew = ',
-    replacement: 
+    replacement:
       'if (volume.declared && !declared) volume = { ...volume, settings: undefined, stated: undefined }\n  const isNew = ',
     caughtBy: 'CO3: .* loses its setting',
     why: 'A deployment without the second Compose file ends the standbys.',

@@ -13,6 +13,7 @@ import type {
   MainEvent,
   Persist,
 } from '../../../manager/consensus/consensus-interface.ts'
+import { OLDEST_VERSION } from '../../../manager/model/cluster-version.ts'
 import {
   type Entry,
   emptyHardState,
@@ -39,7 +40,6 @@ import { findLabel } from '../workload/client.ts'
 import { labelOf } from '../workload/specs.ts'
 import type { World } from '../world.ts'
 import { AgentDiskChecker } from './agent-disk.ts'
-import { OLDEST_VERSION } from '../../../manager/model/cluster-version.ts'
 import { AskedChecker } from './asked.ts'
 import { findLacking } from './dependencies.ts'
 import { EventChecker } from './events.ts'

@@ -15,7 +15,12 @@ import { isEqual } from '../../../lib/equal.ts'
 import { isSameSpec } from '../../../manager/model/stacks.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task, UpdateStatus } from '../../../proto/gen/objects.ts'
-import { emptyTaskSpec, emptyUpdateConfig, type ServiceSpec, type UpdateConfig } from '../../../proto/gen/specs.ts'
+import {
+  emptyTaskSpec,
+  emptyUpdateConfig,
+  type ServiceSpec,
+  type UpdateConfig,
+} from '../../../proto/gen/specs.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { withKeptFence, withoutLogin, withoutVersions } from './asked.ts'
 import { isReady, satisfiesAll } from './places.ts'
@@ -125,8 +130,8 @@ function* checkRestored(view: View, before: Service, after: Service): Iterable<s
   const isRestored = (former: ServiceSpec | undefined, isOlder: boolean): boolean => {
     if (former?.task === undefined || after.spec === undefined) return false
     const { forceUpdate = 0 } = (isOlder ? spec : former)?.task ?? {}
-    const [task, got] = [withKeptFence({ ...former.task, forceUpdate }, given), given].map((each) =>
-      isOlder ? withoutVersions(withoutLogin(each)) : each,
+    const [task, got] = [withKeptFence({ ...former.task, forceUpdate }, given), given].map(
+      (each) => (isOlder ? withoutVersions(withoutLogin(each)) : each),
     )
     const restored = { ...after.spec, task: got }
     return [former.mode, spec?.mode].some((mode) =>

@@ -9,7 +9,11 @@ import {
   emptyBackupRunResult,
   emptyBackupSchedule,
 } from '../../../proto/gen/backup-schedule.ts'
-import { emptyServiceUpdate, emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
+import {
+  emptyServiceUpdate,
+  emptyStackDeploy,
+  emptyStackRollback,
+} from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyJobSchedule } from '../../../proto/gen/schedules.ts'
 import {
@@ -105,7 +109,10 @@ describe('deployments', () => {
     ['at once', 0],
     ['later', 5 * MINUTE_MS],
   ])('a failed stack that a client rolls back %s gives one message', (_, ms) => {
-    const services = [specOf('shop_web', 'broken', { update: DEFAULT_UPDATE }), specOf('shop_db', 'b')]
+    const services = [
+      specOf('shop_web', 'broken', { update: DEFAULT_UPDATE }),
+      specOf('shop_db', 'b'),
+    ]
     const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, keepsFailed: ['shop_web'] }
     world.write({ kind: 'stackDeploy', stackDeploy })
     world.swarm.advance(250)
