@@ -100,6 +100,7 @@ describe('the first line', () => {
           id: stack,
           name: `${stack}_db`,
           nodeId: 'node1',
+          lastEpoch: 1,
           labels,
         }
         return { kind: 'create', table: 'volumes', object }

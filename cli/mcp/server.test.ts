@@ -290,7 +290,9 @@ test('no tool swaps or drops a volume', async () => {
   expect(await agent.call('rollback', { name: 'shop', revision: 1, Detach: true })).toMatch(refused)
   expect(await deploy(agent, mounting('other:/data'))).toMatch(swapped)
   expect(await deploy(agent, mounting('data:/data', { name: 'new' }))).toMatch(swapped)
-  expect(await deploy(agent, shop())).toMatch(refused)
+  expect(await deploy(agent, shop())).toMatch(
+    /^ERROR .*without the data in volume shop_data.*ask a person/s,
+  )
   expect(await deploy(agent, mounting('data:/data:ro'))).toContain('revision 3')
 })
 

@@ -25,7 +25,7 @@ import {
   listServices,
   type Subject,
 } from '../model/history/verification.ts'
-import { isJob } from '../model/mode.ts'
+import { isJob, isScheduled } from '../model/mode.ts'
 import { listRoutes } from '../model/routes/routes.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
 import { replacesTasks } from '../model/start-order.ts'
@@ -181,9 +181,9 @@ export function openForService(write: Write, service: Service): Service | undefi
   const services = listServices(write.after, service)
   const were = services.flatMap(({ id }) => write.before.services.get(id) ?? [])
   // A new service replaces nothing that worked, so only routes are a reason to watch it.
-  const isWatched = old
-    ? isNew || (isBack && prior?.state === 'failed')
-    : listRoutes(write.after, service.spec).length > 0
+  const replacesWorking = old !== undefined && (isNew || (isBack && prior?.state === 'failed'))
+  const hasRoutes = old === undefined && listRoutes(write.after, service.spec).length > 0
+  const isWatched = !isScheduled(service) && (replacesWorking || hasRoutes)
   const opened = open(write, { were, services, changed: [service], isWatched, prior, unproven })
   if (isBack) return withOwn(write, service, asRollback(opened, prior))
   // The verification of a stack names a revision of the stack, which says nothing here.

@@ -117,7 +117,9 @@ test('a token without grants still deploys the service, but gives no other one a
   const ask = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
   upgrade(world.backend)
   const reaching = (name: string) => specOf('shop', name, { Image: 'web:2', Reach: REACHABLE })
+  const [web] = world.backend.store.view().services.by('name', 'shop_web')
+  const path = `/services/shop_web/update?version=${web?.meta?.version}`
 
-  expect((await world.update(ask, '/services/shop_web', reaching('web'))).status).toBe(200)
+  expect((await ask(`POST ${path}`, reaching('web'))).status).toBe(200)
   expect((await ask('POST /services/create', reaching('other'))).status).toBe(403)
 })

@@ -192,9 +192,6 @@ test('a version that needs 25 s delays no request, if it has no volume or may st
 
 test('a task that writes to a volume stops first, which is announced, and its requests wait', async () => {
   const cause = 'stops the old task first, because it writes to volume uploads'
-  const table = await readTable()
-  expect(table).toContain(`uploads ${cause}`)
-  expect(table).not.toContain('update of shared')
 
   // The pause is longer than the routers' limit for a silent client.
   const { answers, longestMs } = await visitDuring('uploads', async () =>

@@ -68,7 +68,7 @@ export function judgeProgress(
   if (worst === undefined) {
     const nextMs = run.startedClusterMs + SETTLE_MS
     return {
-      kind: services.length > 0 && at.now < nextMs ? 'starting' : 'done',
+      kind: services.some((each) => !isScheduled(each)) && at.now < nextMs ? 'starting' : 'done',
       reason: '',
       nextMs,
     }
