@@ -24,6 +24,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { RouterChange } from '../../proto/gen/routes.ts'
 import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
+import { keepsOpenPorts } from '../model/cluster-version.ts'
 import { mayPull, withLogin } from '../model/logins/logins.ts'
 import { getState } from '../model/task.ts'
 import { listConcerned, listOrders } from '../model/volumes/orders.ts'
@@ -177,7 +178,7 @@ export class AssignmentSet {
     // The orders come from the same state as the tasks, so no task finds outdated ones.
     const volumes = this.#areOrdersTouched ? this.#takeOrders(view) : undefined
     const router = this.#takeRoutes(view)
-    const shield = this.#takeShield()
+    const shield = this.#takeShield(view)
     if ((volumes ?? router ?? shield) === undefined && parts.every((part) => part.length === 0))
       return undefined
     const base = this.#mark
@@ -209,7 +210,7 @@ export class AssignmentSet {
       networks,
       volumes,
       router,
-      shield: this.#takeShield(held?.get(SHIELD_TABLE)),
+      shield: this.#takeShield(view, held?.get(SHIELD_TABLE)),
     }
   }
 
@@ -230,9 +231,9 @@ export class AssignmentSet {
     return this.#routes?.diff(sent ?? this.#routes.findVersion(digest), this.#routed)
   }
 
-  #takeShield(digest?: string): ShieldChange | undefined {
+  #takeShield(view: View, digest?: string): ShieldChange | undefined {
     const sent = this.#shielded
-    this.#shielded = this.#shield?.table
+    this.#shielded = keepsOpenPorts(view.nodes.get(this.#nodeId)) ? undefined : this.#shield?.table
     if (sent === this.#shielded) return undefined
     return this.#shield?.diff(sent ?? this.#shield.findVersion(digest))
   }

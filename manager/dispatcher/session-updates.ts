@@ -12,6 +12,7 @@ import { isEqual } from '../../lib/equal.ts'
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { keepsOpenPorts } from '../model/cluster-version.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import { listTaskVolumes } from '../model/volumes/homes.ts'
 import { listConcerned } from '../model/volumes/orders.ts'
@@ -148,7 +149,11 @@ export class SessionUpdates {
       } else if (change.table === 'nodes') {
         isForAll ||= isMember(before, id) || isMember(view, id)
         const session = this.#sessions.get(id)
-        if (session?.assignments.hasOldRoutes(view)) touched.add(session)
+        if (
+          session &&
+          (session.assignments.hasOldRoutes(view) || keepsOpenPorts(before.nodes.get(id)))
+        )
+          touched.add(session)
         if (session !== undefined) this.#notify(session)
         // Orders depend on the node's version and shutdown, and on the address of a volume's home.
         if (session?.assignments.hasVolumes || this.#shuttingDown.has(id)) touchOrders(id)

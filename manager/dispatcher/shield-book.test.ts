@@ -48,6 +48,17 @@ test('a swarm with open ports gets the shield at the end of its upgrade', () => 
   ])
 })
 
+test('a worker of the previous release gets the shield only after its own upgrade', () => {
+  const change = newNode()
+  const runs = (version: number): Change => {
+    const object = node({ id: 'n1', hadOpenPorts: true, description: { listeners, version } })
+    return { kind: 'update', table: 'nodes', object }
+  }
+
+  expect(change(runs(OLDEST_VERSION), UPGRADE).hosts).toBeUndefined()
+  expect(change(runs(CLUSTER_VERSION)).hosts).toHaveLength(2)
+})
+
 test('a node gets only the hosts that have changed', () => {
   const change = newNode()
   change(UPGRADE)

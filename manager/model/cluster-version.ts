@@ -4,7 +4,7 @@
  * understand. `manager/versions.ts` raises the version of a running cluster.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import type { NodeDescription } from '../../proto/gen/objects.ts'
+import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { OLDEST_RELEASE } from '../../rules/oldest-version.ts'
 import type { View } from '../store/view.ts'
 
@@ -30,6 +30,11 @@ export function isHeldBack(view: Pick<View, 'clusters'>, behaviour: NewBehaviour
   const { isOn = false, statedVersion = 0 } = cluster.production ?? {}
   if (behaviour === 'closed-ports') return !isOn || statedVersion < 6
   return behaviour !== 'start-first' || !isOn
+}
+
+/** Returns whether a node's ports stay open. Its release would cut off its standalone containers too. */
+export function keepsOpenPorts(node: Node | undefined): boolean {
+  return node?.hadOpenPorts === true && (node.description?.version ?? 0) < CLUSTER_VERSION
 }
 
 /** Returns whether a node's release is below the floor. The version 0 means that it is unknown. */

@@ -6,7 +6,7 @@ import { getUpdateConfig } from '../../manager/model/update-status.ts'
 import { emptyProduction } from '../../proto/gen/production.ts'
 import { REACHABLE } from '../../rules/swarm-ports.ts'
 import type { TestBackend } from '../../test/backend.ts'
-import { cluster, service, storeWith } from '../../test/build.ts'
+import { cluster, node, service, storeWith } from '../../test/build.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 import { specOf, TokenWorld } from '../../test/token-world.ts'
 import { migrateServices } from './services.ts'
@@ -122,4 +122,15 @@ test('a token without grants still deploys the service, but gives no other one a
 
   expect((await ask(`POST ${path}`, reaching('web'))).status).toBe(200)
   expect((await ask('POST /services/create', reaching('other'))).status).toBe(403)
+})
+
+test('the nodes of the previous release keep their open ports, and no others', () => {
+  const nodes = [OLDEST_VERSION, CLUSTER_VERSION].map((version) =>
+    node({ id: `n${version}`, description: { version } }),
+  )
+  const store = storeWith({ clusters: [cluster({ clusterVersion: OLDEST_VERSION })], nodes })
+
+  expect(migrateServices(store.view())).toMatchObject([
+    { table: 'nodes', object: { id: `n${OLDEST_VERSION}`, hadOpenPorts: true } },
+  ])
 })

@@ -4,7 +4,7 @@
  * becomes outdated, no stack looks changed, and a rollback restores what ran.
  */
 import { isEqual } from '../../lib/equal.ts'
-import { isHeldBack } from '../../manager/model/cluster-version.ts'
+import { isHeldBack, keepsOpenPorts } from '../../manager/model/cluster-version.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -20,6 +20,11 @@ export function migrateServices(view: View): readonly Change[] {
     if (!isEqual(object, service)) changes.push({ kind: 'update', table: 'services', object })
   }
   if (!wasOpen) return changes
+  for (const node of view.nodes.list()) {
+    const object = { ...node, hadOpenPorts: true }
+    if (!node.hadOpenPorts && keepsOpenPorts(object))
+      changes.push({ kind: 'update', table: 'nodes', object })
+  }
   // The tasks of a service share one spec, in memory and in the log.
   const opened = new Map<TaskSpec | undefined, TaskSpec | undefined>()
   for (const task of view.tasks.list()) {

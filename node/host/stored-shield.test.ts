@@ -1,5 +1,5 @@
 /** Tests that the shield outlives its daemon. */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
@@ -26,4 +26,21 @@ test('a new daemon has the shield of the last one, until the managers turn it of
   second.set({ nodeId: 'n1', granted })
   second.save()
   expect(new StoredShield(folder).value).toBeUndefined()
+})
+
+test.each([false, true])('older containers keep their reach, with a shield: %s', (hadShield) => {
+  const folder = mkdtempSync(join(tmpdir(), 'shield-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const [older, newer] = ['a'.repeat(64), 'b'.repeat(64)]
+  mkdirSync(join(folder, 'containers'))
+  writeFileSync(join(folder, 'containers', older), '')
+  if (hadShield) writeFileSync(join(folder, 'shield.json'), '{}')
+  new StoredShield(folder).save()
+  writeFileSync(join(folder, 'containers', newer), '')
+
+  const restarted = new StoredShield(folder)
+  restarted.set({ nodeId: 'n1', shielded: new Map() })
+
+  const passing = hadShield ? [] : [older]
+  expect(restarted.value?.granted).toEqual({ 'swarm-ports': passing, 'cloud-metadata': passing })
 })

@@ -9,11 +9,14 @@ import type { DesiredNetworks } from '../../engine/runtime/runtime.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { replaceFile } from '../../lib/io/safe-file.ts'
 import { type Json, listAt, textsAt } from '../../lib/json/json.ts'
+import { listOpenContainers } from '../../migrations/host/open-containers.ts'
+import type { Reachable } from '../../rules/swarm-ports.ts'
 
 export type ToldShield = Pick<DesiredNetworks, 'shielded' | 'nodeId' | 'granted'>
 
 export class StoredShield {
   readonly #path: string
+  readonly #openIds: readonly string[]
   #shield: Shield | undefined
   #hosts: DesiredNetworks['shielded']
   #saved: Shield | undefined
@@ -22,13 +25,16 @@ export class StoredShield {
     this.#path = join(stateDirectory, 'shield.json')
     this.#shield = readShield(this.#path)
     this.#saved = this.#shield
+    this.#openIds = listOpenContainers(stateDirectory, this.#shield !== undefined)
   }
 
   get value(): Shield | undefined {
     return this.#shield
   }
 
-  set({ shielded, nodeId, granted = NONE }: ToldShield): void {
+  set({ shielded, nodeId, granted: tasks }: ToldShield): void {
+    const pass = (name: Reachable): string[] => [...(tasks?.[name] ?? []), ...this.#openIds]
+    const granted = { 'swarm-ports': pass('swarm-ports'), 'cloud-metadata': pass('cloud-metadata') }
     const known = shielded !== undefined && shielded === this.#hosts ? this.#shield : undefined
     this.#hosts = shielded
     if (known !== undefined && isEqual(known.granted, granted)) return
@@ -43,8 +49,6 @@ export class StoredShield {
     this.#saved = this.#shield
   }
 }
-
-const NONE: Shield['granted'] = { 'swarm-ports': [], 'cloud-metadata': [] }
 
 function readShield(path: string): Shield | undefined {
   try {

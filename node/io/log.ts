@@ -1,6 +1,6 @@
 /**
  * Implements `Log` with pino, writing one JSON object per line to stderr. Fields with names such as
- * `token` or `key` are redacted. This is only a safeguard, and callers must still not log secrets.
+ * `token` or `key` are redacted. This is only a precaution, and callers must still not log secrets.
  */
 import { type DestinationStream, destination, type Logger, pino, stdSerializers } from 'pino'
 import type { Log } from '../../lib/log.ts'

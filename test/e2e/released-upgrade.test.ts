@@ -57,6 +57,7 @@ async function openReleased(isProduction: boolean): Promise<void> {
   await runReleased(...CREATE, '--name', 'web', ...files, IMAGE)
   const count = 'i=0; while :; do i=$((i+1)); echo $i; sleep 0.2; done'
   await runReleased(...CREATE, '--name', 'talker', IMAGE, 'sh', '-c', count)
+  await runReleased('run', '--detach', '--name', 'older', IMAGE)
   for (const service of ['web', 'talker']) await cluster.untilRunning(first, service, 3)
   processes = await listProcesses(first)
   // Hosts learn the addresses of new tasks shortly after the managers see the tasks running.
@@ -249,6 +250,18 @@ describe.each([false, true])('a swarm with production settings: %s', (isProducti
     expect(await readVolume()).toEqual(volume)
     expect(await runReleased('service', 'ls')).toContain(database.service)
     await expectAllToWork()
+  })
+
+  test('a standalone container keeps its reach, and a new one has none', async () => {
+    const first = cluster.host(1)
+    const knock = `timeout 5 nc ${cluster.host(2).address} 2377 -e true && echo open; true`
+    const isOpen = async (name: string) =>
+      (await mustTsswarm(first, 'exec', name, 'sh', '-c', knock)).includes('open')
+
+    await mustTsswarm(first, 'run', '--detach', '--name', 'newer', IMAGE)
+
+    await expect.poll(() => isOpen('newer'), LONG).toBe(false)
+    expect(await isOpen('older')).toBe(!isProduction)
   })
 
   test('no request has failed, and no row is lost', async () => {

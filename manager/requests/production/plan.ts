@@ -35,7 +35,7 @@ export function planProduction(
   if (cluster?.spec === undefined) throw refusal('the swarm is not ready yet', 'unavailable')
   if (isHeldBack(view, 'volume-defaults'))
     throw refusal(
-      "the production settings cannot change during an upgrade: finish it with 'tsswarm upgrade'",
+      "the settings for mirrors and backups cannot change during an upgrade: finish it with 'tsswarm upgrade'",
       'failed-precondition',
     )
   checkTimezone(request.timezone)
