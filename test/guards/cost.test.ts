@@ -24,7 +24,13 @@ test('the search finds a control loop that stalls', async () => {
   }
   const name = 'POST /services/create TaskTemplate.ContainerSpec.Mounts volumes'
 
-  const found = await callWithBug(bug, new URL('./cost.ts', import.meta.url), 'findCostly', name, [10])
+  const found = await callWithBug(
+    bug,
+    new URL('./cost.ts', import.meta.url),
+    'findCostly',
+    name,
+    [10],
+  )
 
   expect(found).toEqual([expect.stringMatching(/ takes \d+ ms/)])
 })

@@ -39,9 +39,7 @@ function chooseBranch(view: View, stack: string, repository: string): string {
   const { settings, head } = findBranch(view, stack) ?? {}
   if (settings !== undefined && settings.repository !== repository) return settings.branch
   const staysOnMain = settings?.branch === FORMER_DEFAULT_BRANCH && head !== ''
-  return staysOnMain
-    ? FORMER_DEFAULT_BRANCH
-    : DEFAULT_BRANCH
+  return staysOnMain ? FORMER_DEFAULT_BRANCH : DEFAULT_BRANCH
 }
 
 function act(api: Api, stack: string, action: BranchAction): Promise<void> {
