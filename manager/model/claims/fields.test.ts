@@ -45,6 +45,8 @@ const EXEMPT: Readonly<Record<string, string>> = {
     deployStack.Secrets listVolumeBackups.passwordSecret listVolumeBackups.credentialsSecret`,
   'it is the value of a secret, and names nothing': `SignInClient.secret finishSignIn.Secret
     createToken.People.ClientSecret updateToken.People.ClientSecret`,
+  'a client sends it back, and it changes nothing': 'deployStack.Registries.PasswordSecret',
+  'it is a mark of a migration, and names nothing': 'Node.hadOpenPorts',
   'it is a copy of Cluster.dataPathPort': 'Network.dataPathPort',
   'it is claimed once it has a certificate': 'RouterStatus.approvedHosts',
   'it lies inside an object of the caller, and is not stored': `checkServicePort.port
