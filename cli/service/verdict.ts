@@ -22,7 +22,7 @@ const POLL_MS = 500
 /** The managers wait minutes for a task that cannot start. The command then waits only this long. */
 const VERDICT_MS = 10_000
 const LOG_ATTEMPTS = 3
-const ENDS = { passed: 'verified', replaced: 'changed again before it was verified' }
+const REPLACED = 'was changed again before it was verified: the managers watch the later change'
 
 type Context = Pick<Invocation, 'world' | 'client'>
 
@@ -102,6 +102,7 @@ export async function awaitVerdict(
   const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen })
   if (last === 'interrupted') throw newUnverified(changed)
   if (last?.State === 'failed') throw await explain(wait, last, seen)
+  if (last?.State === 'replaced' && seen === undefined) throw newUnverified(changed, REPLACED)
   const isOpen = last?.State === 'open'
   if (seen === undefined && !isOpen) return
   // The tasks may have recovered. A service that the request has not changed may still be down.
@@ -151,11 +152,12 @@ function isUndone(verification: VerificationJson | undefined): boolean {
 }
 
 /** A script must not go on as if the new version worked. */
-function newUnverified({ kind, name }: Changed): SwarmError {
-  return new SwarmError(
-    'cancelled',
-    `${kind} ${name} is not verified yet: the managers go on watching it, and 'tsswarm ${kind} history ${name}' shows the result`,
-  )
+function newUnverified(
+  { kind, name }: Changed,
+  why = 'is not verified yet: the managers go on watching it',
+): SwarmError {
+  const text = `${kind} ${name} ${why}, and 'tsswarm ${kind} history ${name}' shows the result`
+  return new SwarmError('cancelled', text)
 }
 
 /** Shows what the managers wait for. It waits for the verdict on the change, or on its rollback. */
@@ -171,8 +173,7 @@ async function awaitEnd(
   try {
     const last = await poll(wait, interrupted.signal, (verification) => {
       const { State, Reason = '' } = (isOfRollback ? verification.Rollback : verification) ?? {}
-      const text =
-        State === 'passed' || State === 'replaced' ? ENDS[State] : State === 'open' ? Reason : ''
+      const text = State === 'passed' ? 'verified' : State === 'open' ? Reason : ''
       if (text !== '') display(new Map([['verdict', `${label}: ${escapeLine(text)}`]]))
       return State !== 'open' || world.nowMs() > endMs
     })

@@ -27,7 +27,7 @@ import {
 } from '../model/history/verification.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { listRoutes } from '../model/routes/routes.ts'
-import { listRevisions, listStackServices } from '../model/stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { replacesTasks } from '../model/start-order.ts'
 import { findCurrentStatus, isRollback, keepsFailure } from '../model/update-status.ts'
 import { listUserServices } from '../model/volumes/homes.ts'
@@ -186,10 +186,23 @@ export function openForService(write: Write, service: Service): Service | undefi
   const isWatched = !isScheduled(service) && (replacesWorking || hasRoutes)
   const opened = open(write, { were, services, changed: [service], isWatched, prior, unproven })
   if (isBack) return withOwn(write, service, asRollback(opened, prior))
-  // The verification of a stack names a revision of the stack, which says nothing here.
-  const formerRevision = (last === prior && unproven?.formerRevision) || service.previousSpecVersion
+  const behind = last === prior ? unproven?.formerRevision : findBehind(write, service, unproven)
+  const formerRevision = behind || service.previousSpecVersion
   const obstacle = findObstacle(service, { isFirst: old === undefined, isNew })
   return withOwn(write, service, { ...opened, formerRevision, obstacle })
+}
+
+/** Returns the service's revision from before a deployment of its stack that may still be rolled back. */
+function findBehind(
+  { before }: Write,
+  service: Service,
+  ofStack: Verification | undefined,
+): number | undefined {
+  const former = listRevisions(before, findStackName(service) ?? '').find(
+    ({ revision }) => ofStack?.obstacle === '' && revision === ofStack.formerRevision,
+  )
+  const name = service.spec?.annotations?.name
+  return former?.specVersions[former.services.findIndex((each) => each.annotations?.name === name)]
 }
 
 function findObstacle(

@@ -16,7 +16,7 @@ import {
   type StackDeploy,
 } from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import type { Service, Task } from '../../proto/gen/objects.ts'
+import type { Revision, Service, Task } from '../../proto/gen/objects.ts'
 import { emptyMount, emptyServiceDependency, type ServiceSpec } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { type Part, service } from '../../test/build.ts'
@@ -368,12 +368,45 @@ test.each([
   expect([read()?.state, readImages()['web']]).toEqual([state, 'new'])
 })
 
-test('a change by a user ends the verification, so that no rollback undoes it', () => {
+test.each([
+  ['web', 'error', 'failed', 'old'],
+  ['app', 'error', 'failed', 'old'],
+  ['web', 'fix', 'passed', 'fix'],
+])('after a bad %s, the update of web to "%s" leaves it %s', (bad, image, state, web) => {
+  deploy({ web: 'old', app: 'old', [bad]: 'error' })
+  run(20)
+  const force = (spec: ServiceSpec) => ({
+    ...spec,
+    task: spec.task && { ...spec.task, forceUpdate: 1 },
+  })
+  if (image === 'error') change('web', force)
+  else update('web', image)
+  run(120)
+
+  expect([read()?.state, readImages()]).toEqual([state, { web, app: 'old' }])
+  expect(
+    readOwn('web').filter((each) => each.change === 'rollback' && each.state === 'failed'),
+  ).toEqual([])
+})
+
+test('an update that asks to stay ends the verification, so that no rollback undoes it', () => {
   deploy({ web: 'old', app: 'error' })
   run(10)
-  shop.update('fix')
-  run(60)
+  update('web', 'fix', { update: { ...DEFAULT_UPDATE, failureAction: 'pause' } })
+  run(120)
   expect([read()?.state, readImages()]).toEqual(['replaced', { web: 'fix', app: 'error' }])
+})
+
+test('a scaling does not make a bad version the target of a rollback', () => {
+  deploy({ web: 'error', app: 'old' })
+  run(18)
+  scale('web', 2)
+  run(120)
+
+  const results = (history: readonly Revision[]) => history.slice(1, 3).map(({ result }) => result)
+  expect(results(listStackHistory(shop.world, 'shop'))).toEqual(['failed', 'failed'])
+  expect(results(getService('web').history)).toEqual(['failed', 'unfinished'])
+  expect(getService('web').previousSpec?.task?.container?.image).toBe('old')
 })
 
 test('a rollback leaves a migration and an upgraded database, and says so', () => {

@@ -20,6 +20,7 @@ import type { View } from '../../store/view.ts'
 import { wasFenced } from '../disconnect.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram, newDirtyTest } from '../outdated-task.ts'
+import { findStackName, listRevisions } from '../stacks.ts'
 import { isWaiting } from '../start-order.ts'
 import { getState, isOfOldIteration, wasEnforced } from '../task.ts'
 import { findCurrentStatus, findUpdateConfig, isPaused, isUnderWay } from '../update-status.ts'
@@ -42,12 +43,28 @@ type Evidence = {
 
 /** Returns the result that the service's current version has at this moment. */
 export function judgeService(at: Moment, service: Service): RevisionResult {
-  const { verification, specVersion, id } = service
-  const isOfVersion =
-    verification?.change !== 'restore' && verification?.specVersions.get(id) === specVersion
-  return isOfVersion && isStillFailed(at, verification, [service])
-    ? 'failed'
-    : judgeTasks(at, service)
+  const verification = findWatch(at.view, service)
+  const isBlamed = [service.id, ''].includes(verification?.culpritId ?? '')
+  if (isBlamed && isStillFailed(at, verification, [service])) return 'failed'
+  const result = judgeTasks(at, service)
+  return result === 'succeeded' && verification?.troubles[0] ? 'unfinished' : result
+}
+
+/**
+ * Returns the verification of the change that gave the service its present tasks, alone or with its
+ * stack. A later scaling proves nothing, so it does not count.
+ */
+export function findWatch(view: View, service: Service): Verification | undefined {
+  const { id, trial, history, specVersion } = service
+  return [service, ...history, ...listRevisions(view, findStackName(service) ?? '')]
+    .flatMap(({ verification }) => (verification?.specVersions.has(id) ? verification : []))
+    .filter(
+      ({ change, watchMs, state, specVersions }) =>
+        change !== 'restore' &&
+        (watchMs > 0 || (state === 'failed' && specVersions.get(id) === specVersion)),
+    )
+    .filter(({ startedClusterMs }) => startedClusterMs >= (trial?.startedClusterMs ?? 0))
+    .toSorted((a, b) => (b.specVersions.get(id) ?? 0) - (a.specVersions.get(id) ?? 0))[0]
 }
 
 /** Returns whether the verification has failed, and these services have not recovered since. */

@@ -26,7 +26,7 @@ import { isWaiting, replacesTasks } from '../start-order.ts'
 import { findCurrentStatus, isRollback } from '../update-status.ts'
 import { changesReplicas, describeChanges, limitChanges } from './changes.ts'
 import { FORMER_SPECS_BYTES_MAX, limitSpecs } from './former-specs.ts'
-import { judgeService, type Moment } from './result.ts'
+import { findWatch, judgeService, type Moment } from './result.ts'
 import { readSpecAuthors } from './spec-authors.ts'
 
 /** The number of entries in a service's history. */
@@ -80,7 +80,7 @@ function keepsTarget(at: Moment, before: Service, after: Service): boolean {
   // A rollback need not finish to prove its spec, and a job may run for any length of time.
   if (isRollback(status) || status?.followsRollback || isJob(before)) return result === 'failed'
   // An update that goes on after the change can still fail.
-  const isOpen = status?.state === 'updating' || status?.state === 'paused'
+  const isOpen = status?.state === 'updating' || status?.state === 'paused' || isWatched(at, before)
   const isContinued = isOpen && !replacesTasks(before, after)
   return isContinued || result !== 'succeeded'
 }
@@ -150,5 +150,12 @@ export function listServiceHistory(
   service: Service,
 ): readonly [Revision, ...Revision[]] {
   const [current = { ...emptyRevision, number: service.specVersion }, ...older] = service.history
-  return [{ ...current, result: judgeService(at, service) }, ...older]
+  const result = judgeService(at, service)
+  const isOpen = result === 'succeeded' && isWatched(at, service)
+  return [{ ...current, result: isOpen ? 'unfinished' : result }, ...older]
+}
+
+function isWatched({ view }: Moment, service: Service): boolean {
+  const { state, change } = findWatch(view, service) ?? {}
+  return state === 'open' && change === 'deployment'
 }

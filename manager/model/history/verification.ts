@@ -73,15 +73,33 @@ export function judgeVerification(
   const services = listServices(at.view, subject)
   if (isOvertaken(at.view, subject, verification)) return { kind: 'replaced' }
   if (verification.awaitsData) return { kind: 'open', reason: 'the data is being restored' }
+  // A change of one service may be the fix, so its verdict comes first.
+  const later =
+    isStack(subject) &&
+    services.find((each) => findLaterChange(each, verification) && isReplaced(subject, each))
   const changed = services.filter(({ id }) => verification.specVersions.has(id))
   const given = { ...at, verification, services, changed }
-  const judgement = judge(given, isStack(subject) ? subject : undefined)
+  const judgement: Judgement = later
+    ? { kind: 'open', reason: `service ${nameOf(later)} was changed again` }
+    : judge(given, isStack(subject) ? subject : undefined)
   return verification.isAtomic && judgement.kind === 'open'
     ? hurry(given, judgement.reason)
     : judgement
 }
 
-/** Returns whether a rollback would undo what somebody has changed since. */
+/** Returns the open verification of a change that a user has made to the service since this one. */
+function findLaterChange(
+  { verification: own, history }: Service,
+  earlier: Verification,
+): Verification | undefined {
+  const isLater = own?.state === 'open' && own.startedClusterMs > earlier.startedClusterMs
+  return isLater && own.watchMs > 0 && history[0]?.author !== '' ? own : undefined
+}
+
+/**
+ * Returns whether a later change has taken the place of this one. A deployment outlasts the change of
+ * one of its services, unless a failure of either is to stay. Nobody else would undo the other services.
+ */
 function isOvertaken(view: View, subject: Subject, verification: Verification): boolean {
   if (!isStack(subject))
     return (
@@ -92,8 +110,18 @@ function isOvertaken(view: View, subject: Subject, verification: Verification): 
   return (
     listRevisions(view, subject.name)[0]?.id !== subject.id ||
     services.length < subject.services.length ||
-    services.some((each) => isReplaced(subject, each) && each.history[0]?.author !== '')
+    services.some(
+      (each) =>
+        isReplaced(subject, each) &&
+        each.history[0]?.author !== '' &&
+        (verification.obstacle !== '' || isKept(each, findLaterChange(each, verification))),
+    )
   )
+}
+
+/** A canary may wait for a user for any length of time. */
+function isKept({ canary }: Service, own: Verification | undefined): boolean {
+  return own?.change === 'deployment' && (own.obstacle !== '' || canary !== undefined)
 }
 
 /** An atomic deployment also fails at its deadline, and with a task that cannot start. */
