@@ -86,8 +86,9 @@ export const orchestrationMutants: readonly Mutant[] = [
       'const remembered = new Set<string>()\nexport function newRestartReconciler(): Reconcile {\n  remembered.clear()\n',
     also: [
       {
-        search: '  return [lost, createTask(',
-        replacement: '  remembered.add(successor.id)\n  return [lost, createTask(',
+        search: '  return [lost, successor]',
+        replacement:
+          "  if (successor.kind !== 'remove') remembered.add(successor.object.id)\n  return [lost, successor]",
       },
       {
         search: 'Math.max(freeMs, held.startAfterMs)',
