@@ -79,7 +79,10 @@ const COSTS: ReadonlyMap<string, number> = new Map([
   ...Object.entries(ALONE_SECONDS).map(([name, seconds]) => [pathOf(name), 2 * seconds] as const),
 ])
 
-export const LONG_FILES: readonly string[] = [...COSTS.keys()]
+/** The longest file comes first. */
+export const LONG_FILES: readonly string[] = [...COSTS]
+  .sort(([, a], [, b]) => b - a)
+  .map(([path]) => path)
 export const LONG_ALONE_FILES: readonly string[] = Object.keys(ALONE_SECONDS).map(pathOf)
 
 /** Divides the long files and these seeds into the shares of CI. */

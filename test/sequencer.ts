@@ -3,6 +3,7 @@
  * takes only after a first run, and it would start the isolated unit tests after all shared ones.
  */
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { LONG_FILES } from './long-files.ts'
 
 /** The longest files of the projects that run several files at once. `npm test` prints them. */
 const LONGEST: readonly string[] = [
@@ -11,29 +12,10 @@ const LONGEST: readonly string[] = [
   'test/fuzz/routes.fuzz.test.ts',
   'test/sim/solo/solo.test.ts',
   'test/sim/machine.test.ts',
+  ...LONG_FILES,
   ...[
-    ...['database', 'machine', 'doctor', 'transcripts', 'restore'],
-    ...[
-      'mirrors',
-      'migrate',
-      'database-guide',
-      'restic',
-      'install',
-      'autoscaling',
-      'follow-tag',
-      'git',
-    ],
-    ...['certificates', 'networks', 'stored-faults', 'standalone', 'keeper', 'health'],
-    ...[
-      'image-exchange',
-      'kill',
-      'renumbered-lan',
-      'rebuild',
-      'disaster',
-      'joining',
-      'disconnect',
-      'wrong-clock',
-    ],
+    ...['released-backup', 'volume-transfers', 'containerd', 'overlay', 'exec', 'sandbox'],
+    ...['docker-clients', 'mcp', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),
 ]
 
