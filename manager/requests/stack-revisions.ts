@@ -11,6 +11,7 @@ import type { Random } from '../../lib/random.ts'
 import {
   type ComposeFile,
   emptyRevision,
+  emptyService,
   emptyStack,
   encodeStack,
   type FilesAuthor,
@@ -25,6 +26,7 @@ import { describeChanges, limitChanges } from '../model/history/changes.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
+import { hasFinished } from '../model/one-time.ts'
 import {
   endRevisions,
   getLastNumber,
@@ -144,7 +146,15 @@ export function addRevision(
     ...newChanges(changes, isRollback ? ['rollback'] : []),
   }
   const specVersions = present.map(({ specVersion }) => specVersion)
-  const object = { ...stack, specVersions, history: [entry, ...kept] }
+  const hadFinished = new Map(
+    listStackServices(at.view, name)
+      .filter(({ id }) => view.services.get(id) === undefined)
+      .map((each) => [
+        each.spec?.annotations?.name ?? '',
+        hasFinished(each, [...at.view.tasks.by('service', each.id)]),
+      ]),
+  )
+  const object = { ...stack, specVersions, hadFinished, history: [entry, ...kept] }
   const old = [
     ...revisions.filter((each) => !kept.some(({ number }) => number === each.revision)),
     ...listTombstones(view, name),
@@ -183,14 +193,19 @@ function describeServices(before: Stack | undefined, after: Stack): readonly str
  * that return to another registry, get the credentials stored in the revision.
  *
  * A rollback must not start jobs, so the result omits:
- * - removed jobs, which would run when recreated
+ * - removed jobs and one-time services, which would run when recreated
  * - changed jobs that are still waiting for their dependencies, because a rollback ends the wait
  */
-export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
+export function listFormerSpecs(view: View, { name, services }: Stack): readonly ServiceSpec[] {
+  const wasOneTime = (spec: ServiceSpec): boolean =>
+    listRevisions(view, name).flatMap(
+      ({ hadFinished }) => hadFinished.get(spec.annotations?.name ?? '') ?? [],
+    )[0] ?? hasFinished({ ...emptyService, spec }, [])
   return services.flatMap((spec) => {
     const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
     const runsAtOnce = isJob({ spec }) && !isScheduled({ spec })
-    if (known === undefined) return runsAtOnce ? [] : [spec]
+    if (known === undefined)
+      return runsAtOnce || (!isJob({ spec }) && wasOneTime(spec)) ? [] : [spec]
     const isCancelled = runsAtOnce && isWaiting(known) && !isSameSpec(known.spec, spec)
     if (isCancelled) return []
     if (registryOf(spec) !== registryOf(known.spec)) return [spec]
@@ -207,14 +222,20 @@ function registryOf(spec: ServiceSpec | undefined): string {
  * Completes a stack rollback. `before` is the state prior to the rollback.
  *
  * Services start without waiting for their dependencies, because the restored versions have already
- * run together. Jobs get their old settings back but do not rerun. A job might be a database
+ * run together. Jobs and one-time services get their old settings back but do not rerun. One might be a database
  * migration, and rerunning an older version of it would be unsafe.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {
-    const jobStatus = before.services.get(service.id)?.jobStatus ?? service.jobStatus
-    if (service.waitsFor.length === 0 && jobStatus === service.jobStatus) continue
-    const object: Service = { ...service, jobStatus, waitsFor: [], startedSpecVersion: 0 }
+    const former = before.services.get(service.id)
+    const isRestored = former !== undefined && former.specVersion !== service.specVersion
+    if (service.waitsFor.length === 0 && !isRestored) continue
+    const object: Service = {
+      ...service,
+      ...(service.waitsFor.length > 0 && { waitsFor: [], startedSpecVersion: 0 }),
+      jobStatus: former?.jobStatus ?? service.jobStatus,
+      restoredSpecVersion: isRestored ? service.specVersion : service.restoredSpecVersion,
+    }
     draft.apply([{ kind: 'update', table: 'services', object }])
   }
 }

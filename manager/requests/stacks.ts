@@ -48,7 +48,7 @@ import { endRevisions, findStackName, listRevisions, listStackServices } from '.
 import { listMissingVolumes } from '../model/volumes/external.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { checkSwaps } from '../model/volumes/swaps.ts'
-import type { Change } from '../store/change.ts'
+import { type Change, mergeChanges } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -345,7 +345,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     context.random,
   )
   const warnings = isKept ? [`stack ${name} was no preview at first, and no longer expires`] : []
-  return { changes: draft.changes, reply: { id: name, objectChanges, warnings } }
+  return { changes: mergeChanges(draft.changes), reply: { id: name, objectChanges, warnings } }
 }
 
 /**
