@@ -6,6 +6,8 @@ import { describeMissedPoint } from '../../manager/model/checkpoints/missed.ts'
 import { findPoint, findReturn, listPoints } from '../../manager/model/checkpoints/points.ts'
 import {
   describeLostRevision,
+  findFirstTryWallMs,
+  findPointAt,
   findRevisionAt,
   getDeployedWallMs,
 } from '../../manager/model/checkpoints/revisions.ts'
@@ -89,9 +91,10 @@ export async function planRewind(
     undo ? [] : volumes.filter((volume) => !isNear(volume)),
   )
   const atMs = known ?? getBackupWallMs(subject, listings, wish.Point ?? '')
-  const choices = (undo?.saved ?? volumes).flatMap(
-    (volume) => choose(view, volume, listings, atMs) ?? [],
-  )
+  const chooseAll = (ms: number): readonly Choice[] =>
+    (undo?.saved ?? volumes).flatMap((volume) => choose(view, volume, listings, ms) ?? [])
+  const newest = chooseAll(atMs)
+  const choices = TIME.test(wish.Point ?? '') ? findShared(view, newest, atMs, chooseAll) : newest
   const left = volumes.filter((volume) => !choices.some((each) => each.volume === volume))
   const unread = left
     .map((each) => listings.get(each.name))
@@ -140,13 +143,37 @@ export async function planRewind(
         (job) =>
           `job ${job} of revision ${Revision} does not come back, because it would run again: the next deployment of a file with it runs it`,
       ),
-      ...(new Set(choices.map(({ instant }) => instant)).size > 1
+      ...(!isOneInstant(choices)
         ? ['the volumes are not from one instant, so one may name data that another one lacks']
         : []),
       ...choices.flatMap(warnOfGrowth),
       ...warnOfOthers(view, subject, choices),
     ],
   }
+}
+
+/** A row without its file is worse than the loss of both, so a time means a point that all volumes share. */
+function findShared(
+  view: View,
+  newest: readonly Choice[],
+  atMs: number,
+  chooseAll: (atMs: number) => readonly Choice[],
+): readonly Choice[] {
+  // The timeline names an entry of backups by its time.
+  const isEntry = newest.some(({ ids, wallMs }) => ids.Backup && wallMs > atMs - SECOND_MS)
+  if (newest[0] === undefined || isEntry || isOneInstant(newest)) return newest
+  const times = listPoints(view, newest[0].volume).map(({ asOfWallMs }) => asOfWallMs)
+  const earlier = times.filter((ms) => ms <= atMs).toSorted((a, b) => b - a)
+  return (
+    earlier
+      .values()
+      .map(chooseAll)
+      .find((each) => each.length === newest.length && isOneInstant(each)) ?? newest
+  )
+}
+
+function isOneInstant(choices: readonly Choice[]): boolean {
+  return new Set(choices.map(({ instant }) => instant)).size <= 1
 }
 
 function formatRestore({ volume, ids }: Choice): string {
@@ -219,7 +246,7 @@ function findWallMs(
   if (Point === undefined) {
     if (kind === 'volume') throw refusal(`name the point to which volume ${name} goes back`)
     return Revision === undefined
-      ? getDeployedWallMs(view, name)
+      ? getLastTryWallMs(view, name)
       : getReplacedWallMs(view, name, Revision)
   }
   const found = volumes.flatMap((each) => listPoints(view, each)).find(({ id }) => id === Point)
@@ -231,6 +258,19 @@ function findWallMs(
   throw CHECKPOINT_ID.test(Point)
     ? newUnknown(subject, Point)
     : refusal(`"${Point.slice(0, 80)}" is no point and no time`)
+}
+
+/** After a retry, only the user knows whether the first try has harmed the data. */
+function getLastTryWallMs(view: View, stack: string): number {
+  const wallMs = getDeployedWallMs(view, stack)
+  const former = findRevisionAt(view, stack, wallMs)
+  const firstMs = former === undefined ? undefined : findFirstTryWallMs(view, stack, former)
+  const first = findPointAt(view, stack, firstMs)
+  if (firstMs === undefined || first === undefined) return wallMs
+  throw refusal(
+    `a deployment of stack ${stack} failed before the last one, and its changes to the data have stayed: add '--at ${first}' for the data of ${formatSecond(firstMs)}, or '--at ${findPointAt(view, stack, wallMs) ?? formatTime(wallMs)}' for that of ${formatSecond(wallMs)}`,
+    'failed-precondition',
+  )
 }
 
 function getReplacedWallMs(view: View, stack: string, number: number): number {

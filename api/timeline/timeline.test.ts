@@ -56,17 +56,22 @@ test('the timeline shows a shared checkpoint once, and leaves out a restored cop
 
 test.each([
   [14, [10, 10], []],
-  [16, [15, 10], [expect.stringContaining('not from one instant')]],
+  [16, [10, 10], []],
   [9, [5], [expect.stringContaining('shop_files has no point from that time')]],
-])('minute %i takes the newest points before it', async (minute, chosen, Warnings) => {
-  const plan = await world.succeed(`POST ${API}/stacks/shop/rewind/plan`, { Point: timeAt(minute) })
+])(
+  'minute %i takes the newest point before it that the volumes share',
+  async (minute, chosen, Warnings) => {
+    const plan = await world.succeed(`POST ${API}/stacks/shop/rewind/plan`, {
+      Point: timeAt(minute),
+    })
 
-  expect(plan).toMatchObject({
-    Request: { Sources: chosen.map((each) => ({ Checkpoint: idAt(each) })) },
-    Warnings,
-  })
-  expect(member(plan, 'Effects')).toContainEqual(expect.stringContaining('It loses the writes'))
-})
+    expect(plan).toMatchObject({
+      Request: { Sources: chosen.map((each) => ({ Checkpoint: idAt(each) })) },
+      Warnings,
+    })
+    expect(member(plan, 'Effects')).toContainEqual(expect.stringContaining('It loses the writes'))
+  },
+)
 
 test.each([
   [() => timeAt(1), 'has no checkpoint or backup from before'],

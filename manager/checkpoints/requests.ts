@@ -10,8 +10,8 @@ import {
 } from '../../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { getSetKey } from '../../rules/data/checkpoints.ts'
-import { findPointById } from '../model/checkpoints/points.ts'
+import { getSetKey, UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
+import { findPointById, listPoints } from '../model/checkpoints/points.ts'
 import { describeLostRevision, findRevisionAt } from '../model/checkpoints/revisions.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -100,6 +100,7 @@ function beginRewind(
     if (stack ? getSetKey(stored) !== stack : stored.name !== request.volume)
       throw refusal(`volume ${stored.name} does not belong to ${stack || request.volume}`)
     refuseRewinding(stored)
+    refuseLossOfUndo(view, stored, source)
     const volume = stored.operation?.kind === 'backup' ? abandonOperation(moment, stored) : stored
     const isInPlace = goesBackInPlace(view, volume, source)
     const obstacle =
@@ -109,6 +110,19 @@ function beginRewind(
   })
   const changes = [...draft.changes, ...volumes.map((volume) => storeVolume(view, volume))]
   return { changes, reply: { id: rewind.id } }
+}
+
+/** The first undo point of a search has the newest data, so it must not give way. */
+function refuseLossOfUndo(view: View, volume: SwarmVolume, source: RewindSource): void {
+  const undos = listPoints(view, volume).filter(({ cause }) => cause === 'rewind')
+  const isUndo = undos.some(
+    ({ id, backupId }) =>
+      id === source.checkpointId || (backupId !== '' && backupId === source.backupId),
+  )
+  if (undos.length >= (isUndo ? 2 : 1) * UNDO_POINTS_MAX)
+    refuse(
+      `volume ${volume.name} has gone back ${undos.length} times in two days, and keeps no more points to undo that: look at earlier data with 'tsswarm stack deploy --data-from', or wait`,
+    )
 }
 
 function getRevision(

@@ -23,6 +23,8 @@ const PERIODS = [
 ] as const
 /** In addition, this many of each cause stay. */
 const OF_CAUSE_MAX = 10
+/** With this many undo points, a volume goes back only to one of them. Twice as many can stay. */
+export const UNDO_POINTS_MAX = 40
 
 export function newCheckpointId(wallMs: number, random: Random): string {
   return Math.floor(wallMs).toString(36).padStart(TIME_LENGTH, '0') + newId(random).slice(-3)
@@ -42,7 +44,9 @@ export function thinOut(points: readonly Checkpoint[], now: number): ReadonlySet
   const causes = Map.groupBy(young, ({ cause }) => cause)
   return new Set([
     ...[...periods.values()].flatMap((each) => each.slice(0, 1)),
-    ...[...causes.values()].flatMap((each) => each.slice(-OF_CAUSE_MAX)),
+    ...[...causes].flatMap(([cause, each]) =>
+      each.slice(cause === 'rewind' ? -2 * UNDO_POINTS_MAX : -OF_CAUSE_MAX),
+    ),
   ])
 }
 

@@ -6,10 +6,10 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { newMessage } from '../../../rules/reasons/codes.ts'
 import { Draft } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
-import { findPoint } from '../checkpoints/points.ts'
-import { listSet } from '../checkpoints/sets.ts'
+import { findFirstTryWallMs, findPointAt } from '../checkpoints/revisions.ts'
 import { findTakenPort } from '../claims/ports.ts'
 import { isJob, isScheduled } from '../mode.ts'
+import { hasFinished } from '../one-time.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { listMissingReferences } from '../references.ts'
 import { findRouteObstacle } from '../routes/claims.ts'
@@ -34,14 +34,10 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const target = revisions.find(({ revision }) => revision === number)
   if (target === undefined) return { view, notes: [] }
   const services = listStackServices(view, name)
+  const formerOf = (service: Service): ServiceSpec | undefined =>
+    target.services.find((spec) => nameOf(spec) === nameOf(service.spec))
   const kept = services.filter(
-    (each) =>
-      each.id !== culpritId &&
-      isUpgraded(
-        view,
-        each,
-        target.services.find((spec) => nameOf(spec) === nameOf(each.spec)),
-      ),
+    (each) => each.id !== culpritId && isUpgraded(view, each, formerOf(each)),
   )
   const specs = target.services.map(
     (spec) => kept.find((each) => nameOf(each.spec) === nameOf(spec))?.spec ?? spec,
@@ -50,11 +46,11 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   draft.apply([{ kind: 'update', table: 'stacks', object: { ...target, services: specs } }])
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
   const replacedWallMs = revisions[0]?.history.find((each) => each.number === number + 1)?.createdMs
-  const point = listSet(view, name)
-    .flatMap((volume) => findPoint(view, volume, replacedWallMs) ?? [])
-    .find(({ asOfWallMs }) => asOfWallMs === replacedWallMs)
-  // The command alone goes back behind only the last one of several deployments.
-  const at = revisions[0]?.revision === number + 1 ? '' : ` --at ${point?.id}`
+  const point = findPointAt(view, name, replacedWallMs)
+  const first = findPointAt(view, name, findFirstTryWallMs(view, name, number))
+  const hasChangedData =
+    jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
+  const command = `tsswarm stack rollback --with-data --at ${first ?? point} ${name}`
   const guarded = planKeptLogins(draft.view, name, number)
   const notes = [
     ...guarded.notes,
@@ -63,9 +59,10 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
       ({ spec }) =>
         `service ${nameOf(spec)} keeps its new version, which may have converted the database's files`,
     ),
-    ...(point && jobs.length + kept.length > 0
-      ? [`to return the data too, run: tsswarm stack rollback --with-data${at} ${name}`]
+    ...(first && hasChangedData
+      ? ['an earlier try has failed too, so the next command returns the data from before that one']
       : []),
+    ...((first ?? point) && hasChangedData ? [`to return the data too, run: ${command}`] : []),
   ]
   return { view: guarded.view, notes }
 }
@@ -144,15 +141,28 @@ export function isUpgraded(view: View, service: Service, former: ServiceSpec | u
   )
 }
 
-/** A job that ends at once is never seen running, so an exit counts too. */
-function hasRun(view: View, service: Service, failed: Stack | undefined): boolean {
-  if (!isJob(service) || isScheduled(service)) return false
+/** Many applications convert their files when a new image starts, and an older one then refuses them. */
+function hasWrittenAsNew(view: View, service: Service, former: ServiceSpec | undefined): boolean {
+  const container = service.spec?.task?.container
   return (
-    failed?.verification?.specVersions.has(service.id) === true &&
-    [...view.tasks.by('service', service.id)].some(
-      (task) =>
-        isSameProgram(task, service) && ['running', 'complete', 'failed'].includes(getState(task)),
-    )
+    former?.task?.container?.image !== container?.image &&
+    container?.mounts.some(({ type, readOnly }) => type === 'volume' && !readOnly) === true &&
+    hasStarted(view, service)
+  )
+}
+
+function hasRun(view: View, service: Service, failed: Stack | undefined): boolean {
+  const tasks = [...view.tasks.by('service', service.id)]
+  if (isJob(service) ? isScheduled(service) : !hasFinished(service, tasks)) return false
+  return failed?.verification?.specVersions.has(service.id) === true && hasStarted(view, service)
+}
+
+/** A program that ends at once is never seen running, so an exit counts too. */
+function hasStarted(view: View, service: Service): boolean {
+  return [...view.tasks.by('service', service.id)].some(
+    (task) =>
+      isSameProgram(task, service) &&
+      ['starting', 'running', 'complete', 'failed'].includes(getState(task)),
   )
 }
 
