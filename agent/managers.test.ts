@@ -91,7 +91,7 @@ test('each manager is dialled once in a round', () => {
 function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly string[] {
   const random = newSeededRandom(3)
   const dialed: string[] = []
-  for (let round = 0; round < rounds; ) {
+  for (let round = 0; round < rounds;) {
     const addr = managers.choose(random)?.addr ?? ''
     managers.observe(addr, 'bad', nowMs)
     if (managers.isRoundOver) round += 1

@@ -49,7 +49,7 @@ function stopDaemon(error?: SwarmError): Host {
 }
 
 function connect(host: Host): void {
-  for (const before = host.session; host.session === before; ) host.wait(50)
+  for (const before = host.session; host.session === before;) host.wait(50)
   host.step({ kind: 'connected', session: host.session })
 }
 

@@ -2,7 +2,7 @@
  * Tests how the agent's state is encoded for the disk. Unchanged bytes are copied from the previous
  * result, and the outcome must match a complete encoding.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeAgentState, emptyAgentState, encodeAgentState } from '../proto/gen/agent.ts'
 import { task } from '../test/build.ts'
@@ -35,7 +35,7 @@ const EDITS: readonly ((known: TaskRecord, text: string) => TaskRecord | undefin
   (known, text) => ({ ...known, ending: { state: 'failed', error: text } }),
 ]
 
-test('incremental encoding of many changing tasks equals a complete one', () => {
+test('incremental encoding of many changing tasks equals a complete one', async () => {
   const edit = fc.record({
     id: fc.nat(30).map((number) => `t${number}`),
     change: fc.constantFrom(...EDITS),
@@ -43,7 +43,7 @@ test('incremental encoding of many changing tasks equals a complete one', () => 
   })
   const isReversed = fc.constantFrom(false, false, false, true)
   const write = fc.record({ edits: fc.array(edit), index: fc.nat(), isReversed })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(write, { maxLength: 40, size: 'max' }), (writes) => {
       const saved = new SavedState()
       const records = new Map<string, TaskRecord>()

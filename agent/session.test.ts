@@ -388,7 +388,7 @@ test('a node without a manager logs this after five minutes, with the tried addr
   const said: unknown[] = []
   const log: Log = { ...silentLog, error: (facts, message) => said.push([message, facts]) }
   const line = new Line(['a', 'b'], log)
-  for (let session = 1; line.nowMs < 299_000; ) {
+  for (let session = 1; line.nowMs < 299_000;) {
     line.wait(50)
     if (line.session.kind === 'dialing') line.session.disconnected(session++, LOST)
   }

@@ -3,8 +3,9 @@
  * existing connection to a manager, and delivered to the target's local API socket.
  */
 import { request as httpRequest, type IncomingMessage } from 'node:http'
-import { Duplex, Readable, Writable } from 'node:stream'
+import { type Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../lib/errors.ts'
+import { joinStreams } from '../lib/io/duplex.ts'
 import type { ContainerStream } from './backend.ts'
 import type { Api } from './route.ts'
 
@@ -56,10 +57,7 @@ function toDuplex(stream: ContainerStream): Duplex {
     write: (data: Buffer, _encoding, done) => answer(say(data, false), done),
     final: (done) => answer(say(new Uint8Array(), true), done),
   })
-  const duplex = Duplex.from({ readable: Readable.from(read(), { objectMode: false }), writable })
-  // An error without a listener would end the daemon. The code that reads or writes the connection
-  // still gets the error.
-  duplex.on('error', () => undefined)
+  const duplex = joinStreams(Readable.from(read(), { objectMode: false }), writable)
   duplex.once('close', () => stream.close())
   return duplex
 }

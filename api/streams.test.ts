@@ -406,7 +406,7 @@ function linesOf({ text }: Reply): readonly Readonly<Record<string, unknown>>[] 
 
 function framesOf({ bytes }: Reply): readonly (readonly [number, string])[] {
   const frames: [number, string][] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = bytes.readUInt32BE(at + 4)
     frames.push([bytes.readUInt8(at), bytes.toString('utf8', at + 8, at + 8 + length)])
     at += 8 + length

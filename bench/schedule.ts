@@ -229,7 +229,7 @@ function newWorld(each: Scenario): Store {
       return { kind: 'create', table: 'nodes', object: decodeNode(encodeNode(made)) }
     }),
   )
-  for (let made = 0; made < each.tasks; ) {
+  for (let made = 0; made < each.tasks;) {
     const changes: Change[] = []
     while (changes.length < ENTRY && made < each.tasks) {
       const count = Math.min(each.tasksPerService, each.tasks - made)

@@ -46,7 +46,7 @@ export async function run(args: readonly string[]): Promise<void> {
     const startMs = performance.now()
     const samples: Sample[] = []
     let stacks = 0
-    for (let minutes = 0; minutes < Number(values.minutes); ) {
+    for (let minutes = 0; minutes < Number(values.minutes);) {
       await deployAndRemove(cluster, `s${++stacks}`)
       await sleep(PAUSE_MS)
       minutes = (performance.now() - startMs) / 60_000

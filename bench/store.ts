@@ -108,7 +108,7 @@ function measureSnapshot(store: Store, note: Note): void {
  */
 function stepsOf(step: () => boolean): readonly number[] {
   const times: number[] = []
-  for (let goesOn = true; goesOn; )
+  for (let goesOn = true; goesOn;)
     times.push(
       cpuMs(() => {
         goesOn = step()

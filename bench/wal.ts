@@ -81,7 +81,7 @@ function newRawWrite(disk: NodeDisk, bytes: number): () => void {
 function measure(act: () => void): readonly number[] {
   const durations: number[] = []
   const end = performance.now() + ROUND_MS
-  for (let before = performance.now(); before < end; ) {
+  for (let before = performance.now(); before < end;) {
     act()
     const after = performance.now()
     durations.push(after - before)

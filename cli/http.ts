@@ -184,7 +184,7 @@ class ByteSource {
   }
 
   async *take(count: number): AsyncGenerator<Buffer> {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       if (this.#pending.length === 0) await this.#require()
       const part = this.#pending.subarray(0, left)
       this.#pending = this.#pending.subarray(part.length)

@@ -12,7 +12,7 @@ const { basename, dirname, join } = require('node:path')
 const root = dirname(__dirname)
 const args = process.argv.slice(2)
 const isPackage = basename(dirname(root)) === 'node_modules'
-const isOld = Number.parseInt(process.versions.node, 10) < 24
+const isOld = Number.parseInt(process.versions.node, 10) < 26
 const isForHost = ['daemon', 'keeper'].includes(args[0]) && !['-h', '--help'].includes(args[1])
 
 function fail(message) {
@@ -93,6 +93,6 @@ function runCli() {
 }
 
 if (process.platform === 'linux' && (isOld || isForHost || !isPackage)) runScript()
-else if (isOld) fail(`Node.js 24 or later is needed, and this is ${process.version}: update it`)
+else if (isOld) fail(`Node.js 26 or later is needed, and this is ${process.version}: update it`)
 else if (isForHost) fail("only Linux can run the daemon: set up a host with 'tsswarm machine add'")
 else void runCli()

@@ -316,6 +316,7 @@ esac
 if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 2>&1; then
   fail 'this system has musl instead of glibc (Alpine Linux), which tsswarm does not support: use Debian, Ubuntu, Fedora or Rocky Linux'
 fi
+need libatomic:libatomic1 || fail 'Node.js needs this library: install it, then run it again'
 if [ "$(cat /sys/fs/selinux/enforce 2>/dev/null)" = 1 ] && "$here/bin/node" --version >/dev/null 2>&1 &&
   ! "$here/bin/node" -e '' 2>/dev/null; then
   fail "SELinux does not let Node.js run: see 'SELinux' in deploy/README.md"

@@ -25,6 +25,7 @@ beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'tsswarm-install-'))
   for (const name of ['bin', 'deploy', 'programs']) mkdirSync(join(folder, name))
   cpSync(join(import.meta.dirname, 'install.sh'), join(folder, 'deploy', 'install.sh'))
+  program('deploy/packages.sh', 'exit 0')
   program('programs/id', 'echo 0')
   program(
     'programs/uname',

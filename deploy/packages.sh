@@ -34,6 +34,8 @@ has() {
     # This package provides an rsyslog module rather than a command, so the check looks for the
     # module's file.
     rsyslog-gnutls) ls /usr/lib/*/rsyslog/lmnsd_gtls.so ;;
+    # Node.js needs this library.
+    libatomic) ldconfig -p | grep 'libatomic\.so\.1' ;;
     *) command -v "$1" ;;
   esac >/dev/null 2>&1
 }
@@ -141,7 +143,7 @@ if command -v apt-get >/dev/null 2>&1; then
 elif command -v dnf >/dev/null 2>&1; then
   manager=dnf
   translate $rpm_names tini=tini-static iproute2=iproute busybox-static=busybox passwd=shadow-utils \
-    qemu-utils=qemu-img perl-base=perl-interpreter
+    qemu-utils=qemu-img perl-base=perl-interpreter libatomic1=libatomic
   by_hand="dnf install $missing"
 elif command -v zypper >/dev/null 2>&1; then
   manager=zypper

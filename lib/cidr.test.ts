@@ -3,7 +3,7 @@
  * formatting.
  */
 import { isIP } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   addressAt,
@@ -48,13 +48,13 @@ test.each([
   expect(findAddress(text)).toBeUndefined()
 })
 
-test('findAddress() agrees with Node.js about random texts', () => {
+test('findAddress() agrees with Node.js about random texts', async () => {
   const text = fc.string({
     unit: fc.constantFrom('0', '1', 'f', '25', ':', '::', '.', '256'),
     maxLength: 12,
   })
 
-  fc.assert(
+  await fc.assert(
     fc.property(text, (value) => {
       expect(findAddress(value) !== undefined).toBe(isIP(value) !== 0)
     }),
@@ -113,10 +113,10 @@ test.each([
   expect(address && formatAddress(address)).toBe(text)
 })
 
-test('findAddress() reads back the output of formatAddress()', () => {
+test('findAddress() reads back the output of formatAddress()', async () => {
   const group = fc.oneof(fc.constant(0n), fc.bigInt({ min: 0n, max: 0xffffn }))
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(group, { minLength: 8, maxLength: 8 }), (groups) => {
       const value = groups.reduce((sum, each) => (sum << 16n) | each, 0n)
       fc.pre(value >> 32n !== 0xffffn)

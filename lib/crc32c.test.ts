@@ -2,7 +2,7 @@
  * Compares the checksum with the known results in RFC 3720, and with a simple implementation that
  * processes one bit at a time.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { crc32c } from './crc32c.ts'
 
@@ -26,8 +26,8 @@ test.each([
   expect(crc32c(bytes)).toBe(expected)
 })
 
-test('crc32c() equals a bitwise implementation, in one piece or in two', () => {
-  fc.assert(
+test('crc32c() equals a bitwise implementation, in one piece or in two', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.nat(100), (bytes, cut) => {
       const expected = crc32cByBits(bytes)
       expect(crc32c(bytes)).toBe(expected)

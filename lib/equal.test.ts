@@ -2,7 +2,7 @@
  * Compares `isEqual` with the protobuf encoding: two objects must be equal if and only if their
  * encoded bytes are equal.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   emptyContainerSpec,
@@ -47,7 +47,7 @@ test.each([
   expect(isEqual(right, left)).toBe(expected)
 })
 
-test('isEqual() agrees with the encodings of two task specs', () => {
+test('isEqual() agrees with the encodings of two task specs', async () => {
   const text = fc.constantFrom('', 'a', 'b')
   const spec = fc
     .record({
@@ -66,7 +66,7 @@ test('isEqual() agrees with the encodings of two task specs', () => {
       }),
     )
 
-  fc.assert(
+  await fc.assert(
     fc.property(spec, spec, (left, right) => {
       const isSame = Buffer.compare(encodeTaskSpec(left), encodeTaskSpec(right)) === 0
       expect(isEqual(left, right)).toBe(isSame)

@@ -2,7 +2,7 @@
  * Performs random operations on the table and on a Map, and compares the results. Some of the IDs
  * have colliding hashes.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { IdTable } from './id-table.ts'
 
@@ -13,10 +13,10 @@ test.each([
   // Only the end of an id is hashed, so all of these ids have the same hash.
   ['ids that end alike', fc.integer({ min: 0, max: 200 }).map((n) => `${n}-same-end`)],
   ['few ids', fc.integer({ min: 0, max: 60 }).map(String)],
-])('IdTable does what a Map would do: %s', (_, anyId) => {
+])('IdTable does what a Map would do: %s', async (_, anyId) => {
   const operation = fc.tuple(fc.constantFrom('set', 'set', 'delete'), anyId)
 
-  fc.assert(fc.property(fc.array(operation, { maxLength: 400 }), run))
+  await fc.assert(fc.property(fc.array(operation, { maxLength: 400 }), run))
 
   function run(operations: readonly (readonly [string, string])[]): void {
     const table = new IdTable<Value>(({ id }) => id)

@@ -19,7 +19,7 @@ export type Line = { readonly data: Uint8Array; readonly partial: boolean }
  */
 export function splitLines(text: Uint8Array): readonly Line[] {
   const lines: Line[] = []
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const newline = text.indexOf(NEWLINE, at)
     const lineEnd = newline < 0 ? text.length : newline
     const end = Math.min(lineEnd, at + LINE_BYTES_MAX)

@@ -138,7 +138,7 @@ export class ControlLoops {
     const first = findDue()
     if (first === undefined || this.#runner === undefined) return first && this.#run(first, options)
     const run = this.#runner.limit(NAME, () => {
-      for (let state = first; ; ) {
+      for (let state = first; ;) {
         const run = this.#run(state, options)
         const next = run.outcome.changes.length === 0 ? findDue() : undefined
         if (next === undefined || next === state) return run

@@ -16,7 +16,7 @@ class Story {
   #nowMs = 0
 
   pass(durationMs: number, ...probing: readonly number[]): boolean {
-    for (const endMs = this.#nowMs + durationMs; this.#nowMs < endMs; ) {
+    for (const endMs = this.#nowMs + durationMs; this.#nowMs < endMs;) {
       this.#nowMs += 100
       if (this.reachability.tick(this.#nowMs)) this.probes += 1
       for (const raftId of probing) this.reachability.note(raftId)

@@ -16,7 +16,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, describe, expect, test } from 'vitest'
 import { assert, defined } from '../lib/assert.ts'
 import { generate, readTree } from './generate.ts'
@@ -49,7 +49,7 @@ for (const [protoDir, outDir] of [
 
       test.each([...file.messages])(
         '$name has the same wire encoding as in protobufjs',
-        (message) => {
+        async (message) => {
           const oracle = root.lookupType(message.fullName)
 
           const property = fc.property(anyMessage(message, files, 3), (value) => {
@@ -61,7 +61,7 @@ for (const [protoDir, outDir] of [
             deepStrictEqual(call(module, `decode${message.name}`, theirs), value)
             expect(hex(oracle.encode(oracle.decode(ours)).finish())).toBe(hex(ours))
           })
-          fc.assert(property, { numRuns: 30, seed: 42 })
+          await fc.assert(property, { numRuns: 30, seed: 42 })
         },
       )
     })

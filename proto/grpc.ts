@@ -5,7 +5,9 @@
  * limited. The details of any error other than a SwarmError are hidden from the caller. Only this
  * file uses grpc-js.
  */
+
 import { Buffer } from 'node:buffer'
+import type { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
@@ -257,7 +259,9 @@ async function serveStream(served: ServedMethod, call: StreamCall): Promise<void
   }
 }
 
-function newCallContext(call: UnaryCall | StreamCall): CallContext {
+function newCallContext(
+  call: EventEmitter & Pick<UnaryCall, 'getPeer' | 'getAuthContext' | 'metadata'>,
+): CallContext {
   const controller = new AbortController()
   call.on('cancelled', () => controller.abort(CALL_ENDED))
   return {

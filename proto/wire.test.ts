@@ -3,7 +3,7 @@
  * memory use, and the order of map entries. `generate.test.ts` tests them together with generated
  * code.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
 import { decodeTask, emptyTask, encodeTask } from './gen/objects.ts'
@@ -16,8 +16,8 @@ const anyUint64 = fc.oneof(
   fc.nat({ max: 64 }).map((bits) => 2n ** BigInt(bits) % 2n ** 64n),
 )
 
-test('uint64() reads every safe number, and refuses every other one', () => {
-  fc.assert(
+test('uint64() reads every safe number, and refuses every other one', async () => {
+  await fc.assert(
     fc.property(anyUint64, (value) => {
       const reader = new Reader(varint(value))
       if (value <= Number.MAX_SAFE_INTEGER) expect(reader.uint64()).toBe(Number(value))
@@ -26,8 +26,8 @@ test('uint64() reads every safe number, and refuses every other one', () => {
   )
 })
 
-test('int64() reads every safe number, and refuses every other one', () => {
-  fc.assert(
+test('int64() reads every safe number, and refuses every other one', async () => {
+  await fc.assert(
     fc.property(anyUint64, (bits) => {
       const value = BigInt.asIntN(64, bits)
       const reader = new Reader(varint(bits))
@@ -37,8 +37,8 @@ test('int64() reads every safe number, and refuses every other one', () => {
   )
 })
 
-test('int64() and uint64() match a BigInt reference encoding', () => {
-  fc.assert(
+test('int64() and uint64() match a BigInt reference encoding', async () => {
+  await fc.assert(
     fc.property(fc.maxSafeInteger(), (value) => {
       const signed = written((writer) => writer.int64(value))
       expect(signed).toEqual(varint(BigInt.asUintN(64, BigInt(value))))
@@ -210,7 +210,7 @@ test('a large shared message is encoded once, also between others', () => {
   expect([written.length, again]).toEqual([2, first])
 })
 
-test('a shared field is always written in the same way', () => {
+test('a shared field is always written in the same way', async () => {
   const specs = ['a', 'b'].map((image) => ({
     ...emptyTaskSpec,
     container: { ...emptyContainerSpec, image: image.repeat(200) },
@@ -228,5 +228,5 @@ test('a shared field is always written in the same way', () => {
 
     expect(writer.finish()).toEqual(plain.finish())
   })
-  fc.assert(property)
+  await fc.assert(property)
 })

@@ -6,7 +6,7 @@
  * often gets the name of a removed one. The generator never renames an object: the API does not
  * allow it, and the store cannot move a name between objects within one log entry.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
 import type { WatchedTableName } from '../manager/store/round.ts'
 import type { TableName, Tables, View } from '../manager/store/view.ts'

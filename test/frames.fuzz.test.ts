@@ -1,6 +1,6 @@
 /** Tests the readers of gRPC messages, log frames, log records and DNS streams with generated input. */
 import { encode } from 'dns-packet'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readFrames, readLines } from '../cli/frames.ts'
 import { splitMessages } from '../engine/builds/buildkit/reverse-channel.ts'
@@ -47,7 +47,7 @@ const READERS: readonly (readonly [string, Reader, number])[] = [
 
 test.each(READERS)('damaged %s read the same in any chunks', async (_, read, headerBytes) => {
   await fc.assert(
-    fc.asyncProperty(bodies, byteChanges, chunkSizes, async (given, changes, sizes) => {
+    fc.property(bodies, byteChanges, chunkSizes, async (given, changes, sizes) => {
       const bytes = changeBytes(
         Buffer.concat(given.map((body) => frame(headerBytes, body))),
         changes,
@@ -67,10 +67,10 @@ test.each(READERS)('large %s in small chunks are read quickly', async (_, read, 
   expect(await readOrRefuse(async () => (await readAll(read, chunks)).length)).toBe(1)
 })
 
-test('any gRPC message is decoded or refused', () => {
+test('any gRPC message is decoded or refused', async () => {
   const bytes = fc.array(fc.oneof(fc.constantFrom(0x08, 0x0a, 0x12, 0x22, 0x7b, 0xff), fc.nat(9)))
 
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, fc.constantFrom(1, 2, 20_000), (given, count) => {
       parseOrRefuse(() => decodePacket(Buffer.concat(Array(count).fill(Buffer.from(given)))))
     }),
@@ -78,10 +78,10 @@ test('any gRPC message is decoded or refused', () => {
   )
 })
 
-test('a log record in a damaged file reads the same forwards and backwards', () => {
+test('a log record in a damaged file reads the same forwards and backwards', async () => {
   const stamp = { stream: 'stdout', timestampMs: 1, timestampNs: 2 } as const
 
-  fc.assert(
+  await fc.assert(
     fc.property(bodies, byteChanges, (given, changes) => {
       const records = given.map((text) => encodeLogPiece({ ...stamp, text }))
       const bytes = changeBytes(Buffer.concat(records), changes)
@@ -94,7 +94,7 @@ test('a log record in a damaged file reads the same forwards and backwards', () 
   )
 })
 
-test('damaged DNS answers read the same in any chunks, and the cache can hold them', () => {
+test('damaged DNS answers read the same in any chunks, and the cache can hold them', async () => {
   const questions = [{ name: 'a.b', type: 'A' } as const]
   const query = encode({ type: 'query', questions })
   const record = { type: 'A', name: 'a.b', ttl: 9, data: '192.0.2.1' } as const
@@ -103,7 +103,7 @@ test('damaged DNS answers read the same in any chunks, and the cache can hold th
   )
   const stream = fc.array(fc.constantFrom(...answers), { maxLength: 2 })
 
-  fc.assert(
+  await fc.assert(
     fc.property(stream, byteChanges, chunkSizes, (given, changes, sizes) => {
       const bytes = changeBytes(Buffer.concat(given), changes)
       let rest: Buffer = Buffer.alloc(0)

@@ -3,7 +3,7 @@
  * must guarantee: it returns or refuses, and it does not block the thread. A text is generated as a
  * short recipe, so that fast-check can shrink and print a failing input of a megabyte.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
 import { readCpuMs } from './cpu-time.ts'
@@ -108,7 +108,7 @@ export const chunkSizes: fc.Arbitrary<readonly number[]> = fc.array(
  */
 export function cutChunks(bytes: Buffer, sizes: readonly number[]): readonly Buffer[] {
   const chunks: Buffer[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const size = (sizes[chunks.length % sizes.length] ?? 1) + Math.floor(bytes.length / 2_000)
     chunks.push(bytes.subarray(at, at + size))
     at += size

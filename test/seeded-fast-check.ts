@@ -3,6 +3,6 @@
  * `vitest.config.ts` loads this file before each test file. To search for new failures, set the
  * environment variable `FAST_CHECK_SEED` to another number.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 fc.configureGlobal({ seed: Number(process.env['FAST_CHECK_SEED'] ?? 1) })

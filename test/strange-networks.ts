@@ -2,7 +2,7 @@
  * Generates invalid network tables like those that a faulty manager might send, with addresses that
  * are empty, malformed, duplicated or in the wrong family. Tests check how a node handles them.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
 import { type Endpoint, emptyEndpoint, emptyNetworkService } from '../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../proto/gen/specs.ts'

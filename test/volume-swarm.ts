@@ -215,7 +215,7 @@ export class VolumeSwarm extends Orchestration {
   pass(ms: number): void {
     const endMs = this.now + ms
     this.settle()
-    for (let answers = 0; ; ) {
+    for (let answers = 0; ;) {
       if (this.#answer()) {
         assert(++answers < 1_000, 'the nodes come to rest')
         this.advance(ANSWER_MS)

@@ -2,7 +2,7 @@
  * Tests that all managers report the same events. If a manager receives a snapshot instead of log
  * entries, it must report that events are missing.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Change } from '../../manager/store/change.ts'
 import { decodeEntry, encodeEntry } from '../../manager/store/entry.ts'
@@ -57,7 +57,7 @@ class Follower {
   }
 }
 
-test('managers report the same events at the same ids, also after snapshots', () => {
+test('managers report the same events at the same ids, also after snapshots', async () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 6, size: 'max' }),
     drains: fc.tuple(fc.boolean(), fc.boolean()),
@@ -84,7 +84,7 @@ test('managers report the same events at the same ids, also after snapshots', ()
     const behind = first.all().filter(({ eventId }) => gap && compareEventIds(eventId, gap) > 0)
     expect(second.all()).toEqual(behind)
   })
-  fc.assert(property, { numRuns: 50 })
+  await fc.assert(property, { numRuns: 50 })
 })
 
 test('a reader resumes at another manager after its last event, even if that manager lags', () => {

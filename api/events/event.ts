@@ -12,13 +12,7 @@ type DataAction = 'home' | `${OperationKind}: ${'started' | 'succeeded' | 'faile
 type RunAction = `run: ${'started' | Exclude<RunResult, 'running'>}`
 
 type StackAction =
-  | 'follow'
-  | 'variables'
-  | 'routes'
-  | 'expiry'
-  | 'keep'
-  | 'expire'
-  | `commit: ${CommitState}`
+  'follow' | 'variables' | 'routes' | 'expiry' | 'keep' | 'expire' | `commit: ${CommitState}`
 
 export type SwarmEvent = {
   readonly type:

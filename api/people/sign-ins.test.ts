@@ -9,7 +9,7 @@ import { createServer, request } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { silentLog } from '../../lib/log.ts'
@@ -391,7 +391,7 @@ test('damaged answers, passes and renewals are refused, and change nothing', asy
   const { index } = world.backend.store.view()
 
   await fc.assert(
-    fc.asyncProperty(fc.nat(), fc.stringMatching(/^[!-~]{2,8}$/), async (at, junk) => {
+    fc.property(fc.nat(), fc.stringMatching(/^[!-~]{2,8}$/), async (at, junk) => {
       const damage = (text: string): string =>
         `${text.slice(0, at % (text.length - 2))}${junk}AAAA${text.slice(at % (text.length - 2))}`
       const Renewal = damage(signedIn.Renewal)

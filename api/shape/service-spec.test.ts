@@ -3,7 +3,7 @@
  * unchanged. Unsupported options must be rejected with an error that names them, but the many no-op
  * fields that Docker clients send must be accepted.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { decodeServiceSpec, encodeServiceSpec } from '../../proto/gen/specs.ts'
 import { serviceSpec, writeWithDefaults } from './service-spec.ts'
@@ -11,8 +11,8 @@ import { serviceSpec, writeWithDefaults } from './service-spec.ts'
 const MINIMAL = { Name: 'web', TaskTemplate: { ContainerSpec: { Image: 'nginx' } } }
 
 describe('serviceSpec', () => {
-  test('reads back what it wrote, through the stored bytes too', () => {
-    fc.assert(
+  test('reads back what it wrote, through the stored bytes too', async () => {
+    await fc.assert(
       fc.property(jsonSpec(), (json) => {
         const spec = serviceSpec.read(json, '')
 

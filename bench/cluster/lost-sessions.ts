@@ -33,7 +33,7 @@ export async function watchLoss(
   let wasCut = false
   let downMax = 0
   let looks = 0
-  for (let passedMs = 0; passedMs < afterMs || backMs === undefined; ) {
+  for (let passedMs = 0; passedMs < afterMs || backMs === undefined;) {
     await sleep(pollMs)
     passedMs = performance.now() - from
     const ready = agents.total().ready

@@ -114,7 +114,7 @@ async function findLargest(swarm: LargeSwarm, growth: Growth): Promise<Largest> 
   let refused = Math.min(SIZE_MAX, sizeFor(BODY_BYTES_MAX))
   let largest: Largest = { growth, size: 0, cpuMs: 0 }
   let named: number[] = []
-  for (let size = refused; ; ) {
+  for (let size = refused; ;) {
     const { status, text, totalCpuMs } = await swarm.try(growth, size)
     if (status < 400) largest = { growth, size, cpuMs: totalCpuMs }
     else refused = size

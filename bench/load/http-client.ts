@@ -67,7 +67,7 @@ function findSized(rest: string, length: number): string | undefined {
 function findChunked(rest: string): string | undefined {
   if (!rest.endsWith('0\r\n\r\n')) return undefined
   let body = ''
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const lineEnd = rest.indexOf('\r\n', at)
     const size = Number.parseInt(rest.slice(at, lineEnd), 16)
     if (lineEnd < 0 || !(size >= 0)) return undefined

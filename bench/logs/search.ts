@@ -59,7 +59,7 @@ export async function measureSearch(args: readonly string[]): Promise<void> {
 /** Returns a file of access log lines. A record has 1 to 40 lines, as from a busy web server. */
 function newFile(): Buffer {
   const records: Uint8Array[] = []
-  for (let bytes = 0, at = 0; bytes < FILE_BYTES; ) {
+  for (let bytes = 0, at = 0; bytes < FILE_BYTES;) {
     const lines = Array.from({ length: 1 + (records.length % 40) }, () => {
       const id = (Math.imul(++at, 2_654_435_761) >>> 0).toString(16)
       return `{"level":"info","request":"${id}","method":"GET","path":"/orders/${at}/items","status":200,"ms":${at % 97},"message":"request served"}\n`

@@ -4,7 +4,7 @@ services:
     build: .
     environment:
       DB_PASSWORD: ${POSTGRES_PASSWORD}
-    ports: ['8080:80']
+    ports: ["8080:80"]
     volumes: [./uploads:/uploads]
     depends_on: [db, redis]
   db:
@@ -17,7 +17,18 @@ services:
       start_period: 5m
   redis:
     image: redis:7
-    command: [redis-server, --dir, /data, --appendonly, 'yes', --appendfsync, always, --protected-mode, 'no']
+    command:
+      [
+        redis-server,
+        --dir,
+        /data,
+        --appendonly,
+        "yes",
+        --appendfsync,
+        always,
+        --protected-mode,
+        "no",
+      ]
     volumes: [visits:/data]
   archive:
     image: redis:7

@@ -92,6 +92,7 @@ sum=$(sha256sum <$packed)
   { echo 'the archive has arrived with another checksum: run the command again' >&2; exit 1; }
 tar -xzf $packed --no-same-owner --strip-components=1 -C ${folder}
 rm $packed
+${folder}/bin/node --version 2>/dev/null || ${folder}/deploy/packages.sh --dnf libatomic:libatomic1
 ${folder}/bin/node --version`
   await login.run(`unpacking ${path}`, script, read())
 }

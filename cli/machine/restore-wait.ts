@@ -82,7 +82,7 @@ export function waitFor(
 ): Promise<readonly Pending[]> {
   return progress.during('swarm', `waiting for ${what}`, async (setDetail) => {
     const seen = new Set<string>()
-    for (let movedMs = world.nowMs(); ; ) {
+    for (let movedMs = world.nowMs(); ;) {
       const isLate = world.nowMs() - movedMs >= patienceMs
       // A read fails for a moment while the managers elect a leader.
       const pending = await look().catch((error: unknown) => {

@@ -5,12 +5,10 @@
  * The conversion is this short because our code has no import cycles and exports only constants,
  * functions and classes, each at its declaration. Any other export is refused.
  */
-import { type ImportSpecifier, initSync, parse } from 'es-module-lexer'
+import { type Import, parse } from 'es-module-lexer'
 
 type Edit = { readonly start: number; readonly end: number; readonly text: string }
 
-const STATIC = -1
-const META = -2
 const META_FIELDS: Readonly<Record<string, string>> = {
   url: "require('node:url').pathToFileURL(__filename).href",
   filename: '__filename',
@@ -20,11 +18,11 @@ const META_FIELDS: Readonly<Record<string, string>> = {
 
 /** `source` must be JavaScript. Only a module without exports may use `await` at its top level. */
 export function toCommonJs(source: string): string {
-  initSync()
-  const [imports, exports] = parse(source)
+  const [imports, listed] = parse(source)
+  const exports = listed.filter((each) => each.type !== 'reexport-all')
   const edits = [
     ...imports.map((each) => convertImport(source, each)),
-    ...exports.map(({ ss: start, n: name }): Edit => {
+    ...exports.map(({ exportStart: start, name }): Edit => {
       if (
         !/^export +(?:const \w|function|async function|class)/.test(source.slice(start, start + 30))
       )
@@ -40,27 +38,26 @@ export function toCommonJs(source: string): string {
   }
   body += source.slice(at)
   if (exports.length > 0)
-    return `'use strict';${body}\nmodule.exports = { ${exports.map(({ n }) => n).join(', ')} }\n`
+    return `'use strict';${body}\nmodule.exports = { ${exports.map(({ name }) => name).join(', ')} }\n`
   return /\bawait\b/.test(body)
     ? `'use strict';(async () => {${body}\n})()\n`
     : `'use strict';${body}`
 }
 
-function convertImport(
-  source: string,
-  { d: kind, ss: start, se: end, n: name }: ImportSpecifier,
-): Edit {
-  if (kind === META) {
+function convertImport(source: string, found: Import): Edit {
+  const { importStart: start, importEnd: end } = found
+  if (found.type === 'import-meta') {
     const [whole = '', field = ''] = /^\.(\w+)/.exec(source.slice(end, end + 20)) ?? []
     const text = META_FIELDS[field]
     if (text === undefined) throw new Error(`import.meta.${field} has no equivalent in CommonJS`)
     return { start, end: end + whole.length, text }
   }
+  const name = found.type === 'dynamic' && found.glob ? undefined : found.specifier
   if (name === undefined) throw new Error('the argument of import() must be a string literal')
   const statement = source.slice(start, end)
   const lineBreaks = statement.replace(/[^\n]/g, '')
   const load = `require(${JSON.stringify(name)})`
-  if (kind !== STATIC)
+  if (found.type === 'dynamic')
     return { start, end, text: `Promise.resolve().then(() => ${load}${lineBreaks})` }
   const [, whole, names] = /^import +(?:(?:\* as )?(\w+),? +)?(\{[^}]*\})?/.exec(statement) ?? []
   if (!statement.startsWith('import')) throw new Error(`${name} must not be exported again`)

@@ -106,7 +106,7 @@ export async function watchService(
 }> {
   const look = newPoller(world, client, wait.id)
   let name = wait.ref
-  for (let watch = wait.first; !wait.signal.aborted; ) {
+  for (let watch = wait.first; !wait.signal.aborted;) {
     const sight = await look()
     if (sight !== undefined) {
       name = textAt(sight.service, 'Spec', 'Name') || wait.ref

@@ -5,7 +5,8 @@
  */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process'
 import { connect } from 'node:http2'
-import { Duplex, PassThrough } from 'node:stream'
+import { type Duplex, PassThrough } from 'node:stream'
+import { joinStreams } from '../../lib/io/duplex.ts'
 import { quote } from '../../lib/shell/quote.ts'
 import { encodeScript, FIND_INSTALLED_NODE } from './script.ts'
 
@@ -44,7 +45,7 @@ export function openRelay(
     if (last !== READY) return
     // Node.js fails an assertion if such a connection ends during a write, so it is destroyed instead.
     const readable = stdout.off('data', greet).pipe(new PassThrough(), { end: false })
-    const link = Duplex.from({ readable, writable: stdin }).on('error', ignore)
+    const link = joinStreams(readable, stdin)
     stdout.on('close', () => link.destroy())
     const session = connect('http://relay', {
       createConnection: () => link,

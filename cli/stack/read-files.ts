@@ -31,7 +31,7 @@ function readUpToLimit(path: string): Uint8Array | undefined {
     file = openSync(path, 'r')
     if (fstatSync(file).isDirectory()) return undefined
     const chunks: Uint8Array[] = []
-    for (let size = 0; size <= FILE_BYTES_MAX; ) {
+    for (let size = 0; size <= FILE_BYTES_MAX;) {
       const chunk = new Uint8Array(64 * 1024)
       const length = readSync(file, chunk)
       if (length === 0) break

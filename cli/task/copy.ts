@@ -6,6 +6,7 @@
  * devices are not created.
  */
 
+import type { Stats } from 'node:fs'
 import { constants, existsSync } from 'node:fs'
 import {
   chmod,
@@ -118,7 +119,7 @@ async function findTarget(client: Client, target: string, path: string): Promise
   }
 }
 
-async function statLocal(path: string): ReturnType<typeof stat> {
+async function statLocal(path: string): Promise<Stats> {
   try {
     return await stat(path)
   } catch (cause) {
@@ -169,7 +170,7 @@ async function packEntry(path: string, packing: PackOptions, writer: TarWriter):
 
 async function* readLocalFile(path: string, sizeBytes: number): AsyncGenerator<Uint8Array> {
   await using file = await open(path)
-  for (let left = sizeBytes; left > 0; ) {
+  for (let left = sizeBytes; left > 0;) {
     const chunk = new Uint8Array(Math.min(CHUNK_BYTES, left))
     const { bytesRead } = await file.read(chunk, 0, chunk.length)
     if (bytesRead === 0)

@@ -26,8 +26,7 @@ export type Wanted = {
 
 /** A node that is `waiting` may still become healthy. One that is `broken` is taken back at once. */
 export type Health =
-  | { readonly kind: 'healthy' }
-  | { readonly kind: 'waiting' | 'broken'; readonly reason: string }
+  { readonly kind: 'healthy' } | { readonly kind: 'waiting' | 'broken'; readonly reason: string }
 
 export function judgeHealth(sight: Sight, wanted: Wanted): Health {
   const waiting = (reason: string): Health => ({ kind: 'waiting', reason })

@@ -141,7 +141,7 @@ export class Trial {
     const isLate = (node: Json): boolean =>
       this.#paused.has(textAt(node, 'ID')) && textAt(node, 'Status', 'State') !== 'disconnected'
     const untilMs = world.nowMs() + PAUSE_WAIT_MS
-    for (let late = swarm.nodes.find(isLate); late !== undefined; ) {
+    for (let late = swarm.nodes.find(isLate); late !== undefined;) {
       if (world.nowMs() >= untilMs)
         throw new SwarmError('unavailable', `${nameOfNode(late)} has not put off its fences`)
       await pause(world)

@@ -32,7 +32,7 @@ build:
 
 .swarm:
   stage: deploy
-  image: node:24
+  image: node:26
   # The identity of a job lasts as long as its timeout.
   timeout: 1h
   id_tokens:

@@ -22,6 +22,7 @@ const DEBIAN_ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' } as const
 export const DEPENDS: readonly string[] = [
   'libc6 (>= 2.28)',
   'libstdc++6',
+  'libatomic1',
   'containerd | containerd.io',
   'runc | containerd.io',
   'nftables (>= 0.9.8)',

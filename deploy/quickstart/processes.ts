@@ -29,7 +29,7 @@ export function findProcesses(folders: readonly string[]): readonly number[] {
     all.filter(({ args }) => folders.some((folder) => worksIn(args, folder))).map(({ pid }) => pid),
   )
   found.delete(process.pid)
-  for (let before = -1; before !== found.size; ) {
+  for (let before = -1; before !== found.size;) {
     before = found.size
     for (const { pid, parent } of all) if (found.has(parent)) found.add(pid)
   }

@@ -27,7 +27,7 @@ export class ProbeOutput {
     this.#file = openSync(path, fileConstants.O_RDWR | fileConstants.O_NONBLOCK)
     this.#drain(new LimitedOutput())
     this.#socket = new Socket({ fd: this.#file, readable: true, writable: false })
-    this.#socket.on('data', (bytes) => this.#output.push(bytes))
+    this.#socket.on('data', (bytes: Buffer) => this.#output.push(bytes))
     this.#socket.on('error', () => undefined)
   }
 
@@ -44,7 +44,7 @@ export class ProbeOutput {
   #drain(output: LimitedOutput): void {
     const buffer = new Uint8Array(READ_BYTES)
     try {
-      for (let size = -1; size !== 0; ) {
+      for (let size = -1; size !== 0;) {
         size = readSync(this.#file, buffer)
         output.push(buffer.subarray(0, size))
       }

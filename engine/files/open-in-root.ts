@@ -81,7 +81,7 @@ export async function followPath(
   try {
     way.push({ handle: await open(root, O_PATH | constants.O_DIRECTORY), name: '' })
     let waiting = namesOf(path)
-    for (let links = 0; waiting.length > 0; ) {
+    for (let links = 0; waiting.length > 0;) {
       const [name = '', ...rest] = waiting
       waiting = rest
       if (name === '..') {

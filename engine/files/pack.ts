@@ -131,7 +131,7 @@ async function packFolder(
  */
 async function* readData(handle: FileHandle, sizeBytes: number): AsyncGenerator<Uint8Array> {
   await using file = await open(fdPathOf(handle), constants.O_RDONLY | constants.O_NONBLOCK)
-  for (let left = sizeBytes; left > 0; ) {
+  for (let left = sizeBytes; left > 0;) {
     const chunk = new Uint8Array(Math.min(CHUNK_BYTES, left))
     const { bytesRead } = await file.read(chunk, 0, chunk.length)
     const isCutShort = bytesRead === 0

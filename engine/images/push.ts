@@ -227,7 +227,7 @@ async function retry(
   attempt: () => Promise<void>,
   measure = (): number => 0,
 ): Promise<void> {
-  for (let fruitless = 0; ; ) {
+  for (let fruitless = 0; ;) {
     const before = measure()
     try {
       return await attempt()

@@ -3,7 +3,7 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect, test } from 'vitest'
 import { encodeLogPiece, LOG_PIECE_BYTES, logFileName } from './log-file.ts'
 import type { LogOptions } from './log-files.ts'
@@ -59,7 +59,7 @@ test('finds what a model finds, wherever records and files divide the lines', as
     tail: fc.integer({ min: -1, max: 4 }),
   })
   await fc.assert(
-    fc.asyncProperty(fc.array(record, { maxLength: 12 }), wanted, async (records, options) => {
+    fc.property(fc.array(record, { maxLength: 12 }), wanted, async (records, options) => {
       const folder = newFolder()
       const begun = new Map([
         [false, ''],

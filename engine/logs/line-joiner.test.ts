@@ -1,5 +1,5 @@
 /** Tests that a container's output is split into the same lines regardless of how it is chunked. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { LINE_BYTES_MAX, splitLines } from '../../lib/lines.ts'
 import { LineJoiner } from './line-joiner.ts'
@@ -17,12 +17,12 @@ function linesOf(texts: readonly Uint8Array[]): readonly string[] {
     .map(({ data, partial }) => Buffer.from(data).toString('latin1') + (partial ? '…' : ''))
 }
 
-test('LineJoiner returns the same lines wherever the text was split', () => {
+test('LineJoiner returns the same lines wherever the text was split', async () => {
   const line = fc
     .tuple(fc.constantFrom(0, 1, 7, LINE_BYTES_MAX - 1, LINE_BYTES_MAX, 40_000), fc.nat(3))
     .map(([length, more]) => 'x'.repeat(length + more))
   const texts = fc.tuple(fc.array(line, { maxLength: 5 }), fc.boolean())
-  fc.assert(
+  await fc.assert(
     fc.property(texts, fc.array(fc.nat(100_000), { maxLength: 6 }), ([lines, isEnded], cuts) => {
       const text = Buffer.from(lines.join('\n') + (isEnded ? '\n' : ''))
       const places = [0, ...cuts.map((cut) => cut % (text.length + 1)), text.length]

@@ -212,7 +212,7 @@ async function findLines(
   options: LogOptions,
 ): Promise<FoundLines> {
   let missing = wanted
-  for (let end = await findEnd(file); end > 0; ) {
+  for (let end = await findEnd(file); end > 0;) {
     const begin = Math.max(0, end - READ_BYTES)
     const bytes = await readAt(file, begin, end - begin)
     let at = bytes.length
@@ -247,7 +247,7 @@ async function findEnd(file: FileHandle): Promise<number> {
   const begin = Math.max(0, size - READ_BYTES)
   const bytes = await readAt(file, begin, size - begin)
   if (readLogPieceBefore(bytes, bytes.length) !== undefined) return begin + bytes.length
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const { length } = parsePieces(await readAt(file, offset, READ_BYTES))
     if (length === 0) return offset
     offset += length

@@ -3,7 +3,7 @@
  * allocation of addresses to tasks, and the text format in which a macvlan link's settings are
  * stored.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { emptyIpamConfig, type IpamConfig } from '../../proto/gen/specs.ts'
 import { formatChange, formatMark, parseMark } from './commands/commands.ts'
@@ -62,12 +62,12 @@ test('a released address is not reused at once, and a task waits if all are take
   )
 })
 
-test('a link’s alias round-trips with the task’s macvlan links', () => {
+test('a link’s alias round-trips with the task’s macvlan links', async () => {
   const options = fc.record({
     isConfined: fc.boolean(),
     parents: fc.array(fc.constantFrom('eth0', 'eth0.100', 'br-lan_1', 'en@x'), { maxLength: 2 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(options, ({ isConfined, parents }) => {
       const lans = parents.map((parent, place) =>
         newLanLink({ networkId: `n${place}`, place }, config({}, parent), {

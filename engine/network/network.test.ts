@@ -3,7 +3,7 @@
  * state (the plan), the differences between two plans, and the commands that apply these
  * differences.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { publishedPort } from '../../test/build.ts'
 import { findClosedLinks, formatClosedLinks, NONE_CLOSED } from './blocked-forwarding.ts'
@@ -69,9 +69,9 @@ test('an applied plan needs no changes, whatever the order of its parts', () => 
   expect(changes).toEqual([])
 })
 
-test('applying the changes one by one leads from any set of links to any other', () => {
+test('applying the changes one by one leads from any set of links to any other', async () => {
   const sets = fc.uniqueArray(fc.integer({ min: 2, max: 9 }), { maxLength: 8 })
-  fc.assert(
+  await fc.assert(
     fc.property(sets, sets, (before, after) => {
       const links = before.map((last) => link(`t${last}`, last))
       const wanted = after.map((last) => link(`t${last}`, last))

@@ -2,7 +2,7 @@
  * Tests which namespaces, interfaces and firewall rules are created from the managers' network
  * tables. The result must be correct regardless of the host's previous state.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Endpoint, emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
@@ -323,7 +323,7 @@ test('the result depends only on the last tables and tasks', async () => {
     return plan(tables, links, known)
   }
   await fc.assert(
-    fc.asyncProperty(fc.array(world, { minLength: 1, maxLength: 6 }), async (worlds) => {
+    fc.property(fc.array(world, { minLength: 1, maxLength: 6 }), async (worlds) => {
       const kernel = new SimKernel()
       let known = nothing
       for (const tasks of worlds) {

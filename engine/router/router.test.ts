@@ -2,7 +2,7 @@
  * Tests the router's decisions. `test/e2e/router.test.ts` tests what the real HAProxy makes of the
  * configuration.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Route } from '../../proto/gen/routes.ts'
@@ -46,7 +46,7 @@ function workerOf({ backends, values }: ServerPlan): WorkerState {
 }
 
 describe('routes', () => {
-  test('the longest entry of the map is the first route that matches', () => {
+  test('the longest entry of the map is the first route that matches', async () => {
     const paths = fc.stringMatching(/^(\/[ab]{1,2}){0,2}\/?$/)
     const routes = fc.uniqueArray(
       fc
@@ -54,7 +54,7 @@ describe('routes', () => {
         .map(([path, match]) => route(`a.test${path},match=${match}`)),
       { selector: getRouteKey },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(routes, paths, (web, path) => {
         const planned = planRoutes(routeTable({ services: { web } }))
         const [longest] = (formatMaps(planned).get(MAPS.routes) ?? '')
@@ -96,8 +96,8 @@ describe('routes', () => {
     expect(faults).toHaveLength(1)
   })
 
-  test('a quoted text has no character with a meaning, and reads back as it was', () => {
-    fc.assert(
+  test('a quoted text has no character with a meaning, and reads back as it was', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         expect(quote(text)).toMatch(/^"(?:[\w./:=@+-]|\\x[\da-f]{2})*"$/)
         expect(decodeURIComponent(quote(text).slice(1, -1).replaceAll('\\x', '%'))).toBe(text)
@@ -138,9 +138,9 @@ describe('tasks', () => {
     return (100 * sum('new')) / sum('web')
   }
 
-  test('a canary gets exactly its share, whatever the numbers of tasks', () => {
+  test('a canary gets exactly its share, whatever the numbers of tasks', async () => {
     const count = fc.integer({ min: 1, max: 300 })
-    fc.assert(
+    await fc.assert(
       fc.property(count, count, fc.integer({ min: 0, max: 100 }), (stable, canaries, percent) => {
         expect(shareOf(stable, canaries, percent)).toBe(percent)
       }),
@@ -184,12 +184,12 @@ describe('tasks', () => {
     expect([...backends.keys()]).toEqual([expect.stringMatching(/^web_/)])
   })
 
-  test('tasks that are grouped change by change end up as if grouped at once', () => {
+  test('tasks that are grouped change by change end up as if grouped at once', async () => {
     const pool = ['a-1', 'a-2', 'a-3', 'b-1', 'b-2'].flatMap((id) =>
       [{}, { serving: false }, { canary: true }].map((part) => endpoint(id, part)),
     )
     const lists = fc.uniqueArray(fc.constantFrom(...pool), { selector: ({ id }) => id })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(lists), (steps) => {
         let last = groupTasks([])
         for (const step of steps) {

@@ -1,5 +1,5 @@
 /** Tests the Compose loader and the conversion to a stack with generated input. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { mapText } from '../../rules/stack/map-text.ts'
 import {
@@ -140,15 +140,15 @@ test('the text that the other tests change is valid', () => {
   expect(mapText('s', VALID).objects['Services']).toHaveLength(4)
 })
 
-test('any values under the keys of a project are converted or refused', () => {
-  fc.assert(fc.property(project, checkText), { numRuns: 150 })
+test('any values under the keys of a project are converted or refused', async () => {
+  await fc.assert(fc.property(project, checkText), { numRuns: 150 })
 })
 
-test('any change of a valid text is converted or refused', () => {
-  fc.assert(fc.property(mutationOf(VALID, SYNTAX), checkText), { numRuns: 100 })
+test('any change of a valid text is converted or refused', async () => {
+  await fc.assert(fc.property(mutationOf(VALID, SYNTAX), checkText), { numRuns: 100 })
 })
 
-test('any env file is read or refused, also through includes and other files', () => {
+test('any env file is read or refused, also through includes and other files', async () => {
   const pieces = [
     ...['A=', 'A', '$A', '${A:-', '${A:?', '}', '{', '"', "'", '\\', '\\0', ' ', ' #', '\n', '='],
     ...['export ', 'A=x$A$A\n', 'A§+=x$A§$A§\n', 'A§=b\n', 'COMPOSE_FILE=a.yaml:\n'],
@@ -163,7 +163,7 @@ test('any env file is read or refused, also through includes and other files', (
   ]
   const text = fc.constantFrom(...texts)
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(runOf(pieces), { maxLength: 4 }), text, text, (recipe, main, other) => {
       const files = new Map([
         ['/.env', Buffer.from(formatRecipe(recipe, LENGTH_MAX / 4))],

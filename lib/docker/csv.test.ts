@@ -1,5 +1,5 @@
 /** Tests reading and writing fields that are separated by commas. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { findFields, formatFields } from './csv.ts'
 
@@ -21,9 +21,9 @@ test('formatFields() quotes only the fields that need it', () => {
   expect(formatFields(['a b', 'c,d', 'e"f'])).toBe('a b,"c,d","e""f"')
 })
 
-test('any fields are read back, without the spaces around them', () => {
+test('any fields are read back, without the spaces around them', async () => {
   const field = fc.string({ unit: fc.constantFrom(...'a," \n\\=') })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(field, { minLength: 1 }), (fields) => {
       expect(findFields(formatFields(fields))).toEqual(fields.map((each) => each.trim()))
     }),

@@ -7,7 +7,7 @@
 export function findFields(text: string): readonly string[] | undefined {
   const fields: string[] = []
   const field = /(?:\s*"((?:[^"]|"")*)"\s*|([^,"]*))(,|$)/y
-  for (let isMore = true; isMore; ) {
+  for (let isMore = true; isMore;) {
     const match = field.exec(text)
     if (match === null) return undefined
     fields.push((match[1]?.replaceAll('""', '"') ?? match[2] ?? '').trim())

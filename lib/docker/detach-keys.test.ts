@@ -2,7 +2,7 @@
  * Tests that a terminal's detach key sequence is recognised even if it is split across chunks, and
  * that no other input is lost.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { DetachKeys } from './detach-keys.ts'
 

@@ -1,5 +1,5 @@
 /** Tests the keys of the labels that hold routes. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { isRouteLabel, newRouteLabels } from './route-labels.ts'
 
@@ -19,9 +19,9 @@ test('new labels are numbered from the second one', () => {
   })
 })
 
-test('new labels hold every route, and replace no other label', () => {
+test('new labels hold every route, and replace no other label', async () => {
   const keys = fc.subarray(['', '.2', '.3', '.5'].map((suffix) => `tsswarm.route${suffix}`))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.string()), keys, (routes, taken) => {
       const labels = newRouteLabels(routes, (key) => taken.includes(key))
       expect(Object.values(labels)).toEqual(routes)

@@ -1,5 +1,5 @@
 /** Tests the parsers of Dockerfiles and ignore files with generated input (`test/odd-input.ts`). */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { planStages, withoutUnusedStages } from '../../engine/builds/plan.ts'
 import { applyChanges } from '../../engine/images/format/config-changes.ts'
@@ -82,12 +82,12 @@ const linesOf = (starts: readonly string[], lines: readonly string[]) => {
   return fc.array(fc.oneof(line, repeated), { maxLength: 4 }).map((each) => each.flat())
 }
 
-test('any Dockerfile is planned or refused, and so is each of its instructions', () => {
+test('any Dockerfile is planned or refused, and so is each of its instructions', async () => {
   const starts = [...SETTINGS, 'FROM ', 'RUN ', 'COPY ', 'ARG ', '# a=']
   const generated = sequenceOf('FROM a\n', linesOf(starts, [...LINES, 'FROM s§ AS s§+\n']))
   const find = (name: string) => (name === 'A' ? 'a 1 '.repeat(100) : undefined)
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(generated, mutationOf(VALID, PIECES)), (recipe) => {
       const text = formatRecipe(recipe, LENGTH_MAX)
       const file = parseOrRefuse(() => parseDockerfile(text))
@@ -111,8 +111,8 @@ test('any Dockerfile is planned or refused, and so is each of its instructions',
   )
 })
 
-test('any changes of an image are applied or refused', () => {
-  fc.assert(
+test('any changes of an image are applied or refused', async () => {
+  await fc.assert(
     fc.property(linesOf(SETTINGS, LINES), (recipe) => {
       const text = formatRecipe(recipe, LENGTH_MAX)
       const config = parseOrRefuse(() => applyChanges({ Env: ['A=1 2'] }, [text]))
@@ -122,7 +122,7 @@ test('any changes of an image are applied or refused', () => {
   )
 })
 
-test('any ignore file is matched or refused, and the client agrees with the daemon', () => {
+test('any ignore file is matched or refused, and the client agrees with the daemon', async () => {
   const pieces = [
     'a',
     '*',
@@ -143,7 +143,7 @@ test('any ignore file is matched or refused, and the client agrees with the daem
   const patterns = fc.array(runOf([...pieces, '*a*a*b\n', '**/a§\n', '!*§\n']), { maxLength: 5 })
   const paths = fc.array(runOf(['a', 'a/', 'b', '\n']), { minLength: 1, maxLength: 3 })
 
-  fc.assert(
+  await fc.assert(
     fc.property(patterns, paths, (recipe, pathRecipe) => {
       const [text, path] = [formatRecipe(recipe, LENGTH_MAX), formatRecipe(pathRecipe, 8_000)]
       const result = parseOrRefuse(() => isIgnored(text, path))

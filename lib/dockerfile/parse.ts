@@ -64,7 +64,7 @@ export function parseDockerfile(given: string): Dockerfile {
     .map((line) => line.replace(/\r$/, ''))
   const escapeChar = findEscape(lines)
   const instructions: Instruction[] = []
-  for (let at = 0; at < lines.length; ) {
+  for (let at = 0; at < lines.length;) {
     const first = at
     const { text, next, lineOf } = joinLines(lines, at, escapeChar)
     at = next

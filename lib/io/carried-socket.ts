@@ -104,7 +104,7 @@ async function* decodeFrames(
   let headerBytes = 0
   let leftBytes = 0
   for await (const chunk of chunks)
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (leftBytes > 0) {
         const data = chunk.subarray(at, at + leftBytes)
         at += data.length

@@ -1,5 +1,5 @@
 /** Tests the properties of the real clocks that can be tested without waiting. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newFineWallClock, readBootMs, systemClock } from './clock.ts'
 
@@ -29,8 +29,8 @@ test('the fine wall clock stays within 6 ms of the wall clock and does not go ba
   expect(Math.min(...differences)).toBeLessThan(6)
 })
 
-test('a process that is preempted between two reads sees no time go back', () => {
-  fc.assert(
+test('a process that is preempted between two reads sees no time go back', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.double({ min: 0, max: 12, noNaN: true }), { minLength: 30 }),
       (pauses) => {

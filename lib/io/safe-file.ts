@@ -22,7 +22,7 @@ export function writeFileSafely(path: string, content: string | Uint8Array): voi
   const temporary = `${path}.tmp`
   const bytes = typeof content === 'string' ? Buffer.from(content) : content
   withFile(temporary, 'w', (file) => {
-    for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at)
+    for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at)
     fsyncSync(file)
   })
   renameSync(temporary, path)

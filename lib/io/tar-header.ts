@@ -145,7 +145,7 @@ export function padToBlocks(lengthBytes: number): number {
 export function decodePaxRecords(data: Uint8Array): readonly Buffer[] {
   const bytes = Buffer.from(data.buffer, data.byteOffset, data.length)
   const records: Buffer[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const space = bytes.indexOf(SPACE, at)
     const length = Number(bytes.toString('latin1', at, Math.max(space, at)))
     if (space === -1 || !Number.isSafeInteger(length) || at + length <= space) break

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect, test } from 'vitest'
 import { unpack } from '../../engine/files/unpack.ts'
 import { indexTar } from '../../engine/images/format/tar.ts'
@@ -110,7 +110,7 @@ async function list(chunks: readonly Buffer[], readsData: boolean): Promise<unkn
 
 test('any archive reads the same in any chunks, or is refused', async () => {
   await fc.assert(
-    fc.asyncProperty(archive, chunkSizes, fc.boolean(), async (bytes, sizes, readsData) => {
+    fc.property(archive, chunkSizes, fc.boolean(), async (bytes, sizes, readsData) => {
       expect(await list(cutChunks(bytes, sizes), readsData)).toEqual(await list([bytes], readsData))
     }),
     { numRuns: 60 },
@@ -119,7 +119,7 @@ test('any archive reads the same in any chunks, or is refused', async () => {
 
 test('the index of any archive points into the archive', async () => {
   await fc.assert(
-    fc.asyncProperty(archive, async (bytes) => {
+    fc.property(archive, async (bytes) => {
       writeFileSync(join(top, 'archive'), bytes)
       await using file = await open(join(top, 'archive'))
       const index = await readOrRefuse(() => indexTar(file, 'archive'))
@@ -137,7 +137,7 @@ test('no archive changes anything outside its target', async () => {
   ]
 
   await fc.assert(
-    fc.asyncProperty(archive, fc.boolean(), async (bytes, replacesKinds) => {
+    fc.property(archive, fc.boolean(), async (bytes, replacesKinds) => {
       const root = mkdtempSync(join(top, 'root-'))
       const before = describeOutside()
       await readOrRefuse(() => unpack(root, '/', Readable.from([bytes]), { replacesKinds }))

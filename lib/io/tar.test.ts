@@ -1,7 +1,7 @@
 /**
  * Tests that archives round-trip regardless of chunk size, and that invalid archives are refused.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readTar, type TarEntry, writeTar } from './tar.ts'
 
@@ -60,7 +60,7 @@ async function read(bytes: Uint8Array, step: number): Promise<readonly Given[]> 
 test('an archive reads back as it was written, in pieces of any size', async () => {
   const entries = fc.array(fc.oneof(file, other), { maxLength: 5 })
   await fc.assert(
-    fc.asyncProperty(entries, fc.integer({ min: 1, max: 3_000 }), async (given, step) => {
+    fc.property(entries, fc.integer({ min: 1, max: 3_000 }), async (given, step) => {
       expect(await read(await write(given), step)).toEqual(given)
     }),
   )

@@ -9,13 +9,7 @@
 import { SwarmError } from '../errors.ts'
 
 export type Json =
-  | string
-  | number
-  | boolean
-  | null
-  | undefined
-  | readonly Json[]
-  | { readonly [name: string]: Json }
+  string | number | boolean | null | undefined | readonly Json[] | { readonly [name: string]: Json }
 
 export type JsonObject = { readonly [name: string]: Json }
 

@@ -1,5 +1,5 @@
 /** Tests Go templates with generated input, with the largest work limit that a task has. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   formatRecipe,
@@ -60,7 +60,7 @@ function check(recipe: Recipe): void {
   expect(String(output).length).toBeLessThan(2 * WORK_MAX)
 }
 
-test('any calls in any blocks are evaluated or refused', () => {
+test('any calls in any blocks are evaluated or refused', async () => {
   const call = fc
     .tuple(
       fc.constantFrom('', '$x := '),
@@ -88,9 +88,9 @@ test('any calls in any blocks are evaluated or refused', () => {
     fc.oneof(calls, nestingOf(blocks, calls)),
   )
 
-  fc.assert(fc.property(template, check), { numRuns: 100 })
+  await fc.assert(fc.property(template, check), { numRuns: 100 })
 })
 
-test('any change of a valid template is evaluated or refused', () => {
-  fc.assert(fc.property(mutationOf(VALID, PIECES), check), { numRuns: 200 })
+test('any change of a valid template is evaluated or refused', async () => {
+  await fc.assert(fc.property(mutationOf(VALID, PIECES), check), { numRuns: 200 })
 })

@@ -3,7 +3,7 @@
  * test makes random changes and checks that no address is ever assigned twice.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import {
@@ -380,11 +380,11 @@ function listHeld(view: View): readonly NetworkAddress[] {
     .concat(tasks.flatMap(({ networks }) => networks))
 }
 
-test('no address is assigned twice, and a task waits only if none is free', () => {
+test('no address is assigned twice, and a task waits only if none is free', async () => {
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/29', gateway: '10.9.0.1' }]
   const networks = [network({ id: 'small', ipam }), network({ id: 'wide', vni: 2 ** 20 + 1 })]
 
-  fc.assert(
+  await fc.assert(
     fc.property(wishes, (list) => {
       const desk = new Desk(storeWith({ networks }))
       for (const wish of list) {

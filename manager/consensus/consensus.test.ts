@@ -168,7 +168,7 @@ class Group {
   }
 
   settle(): void {
-    for (let isBusy = true; isBusy; ) {
+    for (let isBusy = true; isBusy;) {
       isBusy = false
       for (const peer of this.peers) {
         for (const message of peer.pump()) {

@@ -63,7 +63,7 @@ class Swarm {
   }
 
   run(ms: number): void {
-    for (const endMs = this.#now + ms; this.#now < endMs; ) {
+    for (const endMs = this.#now + ms; this.#now < endMs;) {
       this.#now += 250
       this.status.tick(this.#now)
       const loops = new ControlLoops([

@@ -2,7 +2,7 @@
  * Tests which network data each node receives. After any sequence of changes, a node that applies
  * all its messages must end up with the same data as the store.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Endpoint, NetworkChange, NetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyAttachment, type Network, type Node, type Task } from '../../proto/gen/objects.ts'
@@ -377,8 +377,8 @@ function expected(view: View): ReadonlyMap<string, readonly string[]> {
   return map
 }
 
-test('the messages together equal the state of the store', () => {
-  fc.assert(
+test('the messages together equal the state of the store', async () => {
+  await fc.assert(
     fc.property(fc.array(wish, { maxLength: 40 }), (wishes) => {
       const desk = new Desk(storeWith({ networks: NETWORKS, nodes: [at('n1')] }), 'n1')
       for (const [what, number, variant] of wishes) {

@@ -1,5 +1,5 @@
 /** Tests what an agent gets of the shared tables when it connects to another manager. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Networks } from '../../agent/networks.ts'
 import { defined } from '../../lib/assert.ts'
@@ -161,7 +161,7 @@ test('a node without tasks on the ingress network does not hear of a node that j
   expect(heard).toEqual([false, true])
 })
 
-test('an agent has the right tables after any changes and any reconnections', () => {
+test('an agent has the right tables after any changes and any reconnections', async () => {
   const step = fc.tuple(
     fc.constantFrom('node', 'service', 'task', 'remove', 'tell', 'switch', 'restart'),
     fc.nat(7),
@@ -195,5 +195,5 @@ test('an agent has the right tables after any changes and any reconnections', ()
     expect(tablesOf(agent)).toEqual(tablesOfNewAgent(store.view()))
   })
 
-  fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 300 })
 })

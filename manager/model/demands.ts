@@ -33,12 +33,7 @@ export type Demands = {
 }
 
 export type UnmetDemand =
-  | 'constraints'
-  | 'network'
-  | 'volume-plugin'
-  | 'encryption'
-  | 'mtu'
-  | 'platform'
+  'constraints' | 'network' | 'volume-plugin' | 'encryption' | 'mtu' | 'platform'
 
 /**
  * Returns what these networks require of a node, such as support for encryption, without

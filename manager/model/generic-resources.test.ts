@@ -1,5 +1,5 @@
 /** Tests the parsing, counting and assignment of generic resources. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { GenericResource } from '../../proto/gen/types.ts'
 import {
@@ -72,9 +72,9 @@ describe('a node allocates', () => {
     expect(fitsGeneric([{ ...gpu(''), count: 2 }], total, counted)).toBe(false)
   })
 
-  test('nothing twice, and reclaims released resources', () => {
+  test('nothing twice, and reclaims released resources', async () => {
     const wanted = fc.record({ gpus: fc.integer({ min: 0, max: 2 }), ssds: fc.nat(2) })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(wanted, fc.boolean()), { maxLength: 20 }), (steps) => {
         let claims: Claims = NO_CLAIMS
         const given: (readonly GenericResource[])[] = []

@@ -153,7 +153,7 @@ function hasCredentials({ registryAuth }: { readonly registryAuth: string }): bo
  */
 function listAncestors(own: number, holders: number): readonly number[] {
   const above: number[] = []
-  for (let at = own; at >= Math.max(holders, 1); ) {
+  for (let at = own; at >= Math.max(holders, 1);) {
     // Compute the parent of node `at`, which supplies the image. If no node has the image yet, node
     // 0 pulls it from the registry.
     at = Math.floor((at - Math.max(holders, 1)) / READERS_PER_NODE)

@@ -1,5 +1,5 @@
 /** Tests the naming rules for services, secrets and configs, and how tasks are named. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { task } from '../../test/build.ts'
 import { checkSecretName, checkServiceName, formatTaskName } from './naming.ts'
@@ -28,10 +28,10 @@ test.each(['', '.a', 'a.', 'a b', 'a/b', 'x'.repeat(65)])('a config may not be %
   expect(() => checkSecretName(name)).toThrow(/name(?: must be provided$|, .*: ")/)
 })
 
-test('service names are validated by Swarm’s regular expression', () => {
+test('service names are validated by Swarm’s regular expression', async () => {
   const unit = fc.constantFrom('a', 'Z', '0', '-', '_', '.')
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit, minLength: 1, maxLength: 12 }), (name) => {
       const isValid = /^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*$/.test(name)
       if (isValid) expect(() => checkServiceName(name)).not.toThrow()

@@ -4,7 +4,7 @@
  * everything must find nothing that the previous leader missed. Once fault injection stops, the
  * cluster must converge.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -104,8 +104,8 @@ const setups = fc.record<Setup>({
   ),
 })
 
-test('orchestration keeps its invariants at every step and converges', () => {
-  fc.assert(
+test('orchestration keeps its invariants at every step and converges', async () => {
+  await fc.assert(
     fc.property(setups, events, (setup, list) => {
       const play = new Play(setup)
       for (const event of list) play.step(event)

@@ -2,7 +2,7 @@
  * Tests the restart policy, which decides if an ended task gets a successor. The decision must
  * depend only on the history of the task's slot, and not on the time of the decision.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
 import { type Part, task } from '../../test/build.ts'
@@ -87,10 +87,10 @@ test('a delayed task lost with its node and its replacement count as one attempt
   expect(shouldRestart(replacement, [held, replacement], 100_000)).toBe(true)
 })
 
-test('the restart decision for an ended task never changes', () => {
+test('the restart decision for an ended task never changes', async () => {
   const time = fc.integer({ min: 90_000, max: 100_000 })
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(time, { maxLength: 5 }), fc.nat(1_000_000), (times, laterMs) => {
       const slot = [...new Set([...times, 99_999])].sort().map((at) => made(at))
       const last = made(99_999, { desiredState: 'shutdown', endedClusterMs: 100_000 })

@@ -1,16 +1,16 @@
 /** Tests `Timers` against a simple map-based model. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { earlier, Timers } from './timers.ts'
 
-test('Timers return each id when it is due and not earlier', () => {
+test('Timers return each id when it is due and not earlier', async () => {
   const step = fc.record({
     kind: fc.constantFrom('set', 'set', 'unset', 'take'),
     id: fc.constantFrom('a', 'b', 'c'),
     ms: fc.nat(20),
   })
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const timers = new Timers()
       const model = new Map<string, number>()

@@ -111,7 +111,7 @@ function findRoot(
   isListed: (problem: Problem) => boolean,
 ): Problem {
   const chain = new Set([problem])
-  for (let last = problem; ; ) {
+  for (let last = problem; ;) {
     const { follows = [], severity } = last
     const cause = follows
       .map((key) => known.get(key))

@@ -3,12 +3,12 @@
  * resulting commit index with that of a simple reference implementation. Other tests show that a
  * leader must not commit an entry of an earlier term just because a majority has acknowledged it.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { encode, TestCluster, TestNode } from '../../test/raft-cluster.ts'
 
 describe('a leader commits', () => {
-  test('the highest index of its own term that a majority has, for random acknowledgements', () => {
+  test('the highest index of its own term that a majority has, for random acknowledgements', async () => {
     const scenario = fc.record({
       older: fc.array(fc.integer({ min: 1, max: 4 }), { maxLength: 6 }),
       proposals: fc.integer({ min: 0, max: 4 }),
@@ -18,7 +18,7 @@ describe('a leader commits', () => {
         { maxLength: 20 },
       ),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(scenario, ({ older, proposals, size, answers }) => {
         const terms = [...older].sort((a, b) => a - b)
         const voters = Array.from({ length: size }, (_, at) => at + 1)

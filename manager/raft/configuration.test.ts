@@ -3,7 +3,7 @@
  * as one joint change. A joint configuration must be restorable from its `ConfState`. etcd's own
  * fixed test cases run in `test/conformance/raft`.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   changeSimply,
@@ -84,8 +84,8 @@ function listQuorums({ voters, votersOutgoing }: ConfState): readonly number[] {
 const empty: Membership = { confState: emptyConfState, progress: new Map() }
 
 describe('configuration', () => {
-  test('changes step by step and a joint change give the same result', () => {
-    fc.assert(
+  test('changes step by step and a joint change give the same result', async () => {
+    await fc.assert(
       fc.property(setup, fc.boolean(), ({ before, changes }, autoLeave) => {
         const start = stepByStep(empty, withFirst(before))
         const joint = must(enterJoint(start, changes, { autoLeave, tracking: TRACKING }))
@@ -103,8 +103,8 @@ describe('configuration', () => {
     )
   })
 
-  test('a joint configuration cannot be entered twice, and is restored as it was', () => {
-    fc.assert(
+  test('a joint configuration cannot be entered twice, and is restored as it was', async () => {
+    await fc.assert(
       fc.property(setup, ({ before, changes }) => {
         const start = stepByStep(empty, withFirst(before))
         const joint = must(enterJoint(start, changes, { autoLeave: true, tracking: TRACKING }))
@@ -119,8 +119,8 @@ describe('configuration', () => {
     )
   })
 
-  test('two overlapping configurations of one change always share a voter in their majorities', () => {
-    fc.assert(
+  test('two overlapping configurations of one change always share a voter in their majorities', async () => {
+    await fc.assert(
       fc.property(setup, ({ before, changes }) => {
         let membership = stepByStep(empty, withFirst(before))
         for (const next of changes) {
@@ -137,12 +137,12 @@ describe('configuration', () => {
     )
   })
 
-  test('quorums of consecutive configurations always share a voter', () => {
+  test('quorums of consecutive configurations always share a voter', async () => {
     const action = fc.record({
       kind: fc.constantFrom('simple', 'enter', 'leave'),
       changes: fc.array(narrowChange, { minLength: 1, maxLength: 4 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action, { maxLength: 10 }), (actions) => {
         let membership = stepByStep(empty, [{ type: 'add-voter', nodeId: 1 }])
         for (const { kind, changes } of actions) {
@@ -158,8 +158,8 @@ describe('configuration', () => {
     )
   })
 
-  test('every quorum of a joint configuration contains a quorum of each half', () => {
-    fc.assert(
+  test('every quorum of a joint configuration contains a quorum of each half', async () => {
+    await fc.assert(
       fc.property(fc.array(narrowChange, { minLength: 1, maxLength: 6 }), (changes) => {
         const start = stepByStep(
           empty,

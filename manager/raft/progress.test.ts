@@ -2,7 +2,7 @@
  * Tests the leader's record of another member's progress: replication states, handling of stale
  * responses, and the limit on in-flight append messages.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   acknowledge,
@@ -152,8 +152,8 @@ const event = fc.oneof(
   }),
 )
 
-test('the state of a peer stays consistent for random events', () => {
-  fc.assert(
+test('the state of a peer stays consistent for random events', async () => {
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 60 }), (events) => {
       const peer = progress({})
       for (const happened of events) {

@@ -212,7 +212,7 @@ export class Inflights {
    * before `index`.
    */
   freeTo(index: number): void {
-    for (let append = this.#appends[this.#head]; append !== undefined; ) {
+    for (let append = this.#appends[this.#head]; append !== undefined;) {
       if (append.index > index) break
       this.#bytes -= append.bytes
       this.#head++

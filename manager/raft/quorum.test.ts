@@ -2,7 +2,7 @@
  * Compares the quorum functions with brute-force reference implementations that try every index and
  * count every vote.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { committedIndex, majorityIndex, type Quorum, voteResult } from './quorum.ts'
 
@@ -25,8 +25,8 @@ function isMajority(voters: readonly number[], isIn: (id: number) => boolean): b
 }
 
 describe('quorum', () => {
-  test('commits the highest index that majorities of both halves have', () => {
-    fc.assert(
+  test('commits the highest index that majorities of both halves have', async () => {
+    await fc.assert(
       fc.property(quorum, indexes, ({ voters, votersOutgoing }, known) => {
         const of = (id: number): number => known[String(id)] ?? 0
         const isOn = (index: number): boolean =>
@@ -41,8 +41,8 @@ describe('quorum', () => {
     )
   })
 
-  test('a vote is won with majorities of both halves, and lost when either is impossible', () => {
-    fc.assert(
+  test('a vote is won with majorities of both halves, and lost when either is impossible', async () => {
+    await fc.assert(
       fc.property(quorum, votes, (halves, cast) => {
         const both = [halves.voters, halves.votersOutgoing]
         const isWon = both.every((half) => isMajority(half, (id) => cast.get(id) === true))

@@ -4,7 +4,7 @@
  * give the same reason why it has to wait. After every event, all nodes must have enough resources
  * for their tasks, and a new scheduler must find nothing left to do.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -494,8 +494,8 @@ class Play {
   }
 }
 
-test('scheduler gives the same placements and messages as a naive implementation', () => {
-  fc.assert(
+test('scheduler gives the same placements and messages as a naive implementation', async () => {
+  await fc.assert(
     fc.property(
       fc.array(specs, { minLength: 6, maxLength: 6 }),
       fc.array(hosts, { maxLength: 7 }),

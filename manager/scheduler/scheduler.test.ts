@@ -4,7 +4,7 @@
  * respect their nodes' capacity, ports and constraints, and the scheduler's cached data must match
  * what a new scheduler computes from the store.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'
@@ -72,7 +72,7 @@ function changedBy(changes: readonly Change[]): Changed {
 
 function run(scheduler: Scheduler, store: Store, changed: Changed, now = 1_000): readonly Change[] {
   const all: Change[] = []
-  for (let news = changed; ; ) {
+  for (let news = changed; ;) {
     const { changes, nextMs } = scheduler.reconcile({
       view: store.view(),
       changed: news,
@@ -507,7 +507,7 @@ test('scheduler places a waiting task when a node joins', () => {
   expect(store.view().tasks.get('t1')).toMatchObject({ nodeId: 'n1', status: { error: '' } })
 })
 
-test('scheduler keeps capacity, ports and constraints in random clusters, and is idempotent', () => {
+test('scheduler keeps capacity, ports and constraints in random clusters, and is idempotent', async () => {
   const nodeArbitrary = fc.record({
     cpus: fc.integer({ min: 0, max: 4 }),
     zone: fc.constantFrom('a', 'b'),
@@ -520,7 +520,7 @@ test('scheduler keeps capacity, ports and constraints in random clusters, and is
     port: fc.constantFrom(0, 0, 80, 81),
     max: fc.constantFrom(0, 0, 1, 2),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(nodeArbitrary, { maxLength: 5 }),
       fc.array(fc.array(taskArbitrary, { maxLength: 6 }), { minLength: 1, maxLength: 4 }),

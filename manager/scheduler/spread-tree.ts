@@ -71,7 +71,7 @@ export class BranchRanking implements Ranking {
 
   next(): NodeInfo | undefined {
     const path = [this.#root]
-    for (let branch: Branch | undefined = this.#root; branch !== undefined; ) {
+    for (let branch: Branch | undefined = this.#root; branch !== undefined;) {
       branch = branch.branches?.peek()
       if (branch !== undefined) path.push(branch)
     }

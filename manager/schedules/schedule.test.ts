@@ -1,5 +1,5 @@
 /** Tests scheduled jobs with the real handlers and control loops: their times, rules and runs. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyCaller, emptyServiceUpdate, type WriteRequest } from '../../proto/gen/control.ts'
@@ -205,13 +205,13 @@ describe('the schedule', () => {
     expect([swarm.history, swarm.problems]).toEqual([['00:10 succeeded', '00:20 running'], []])
   })
 
-  test('no sequence of clocks makes a time due twice, or loses one after the last jump', () => {
+  test('no sequence of clocks makes a time due twice, or loses one after the last jump', async () => {
     const timetable = (afterMs: number): number => (Math.floor(afterMs / MINUTE_MS) + 1) * MINUTE_MS
     const jumps = fc.array(
       fc.oneof(fc.integer({ min: 0, max: 2 }), fc.integer({ min: -90, max: 90 })),
       { maxLength: 200, size: 'max' },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(jumps, (minutes) => {
         let [wallMs, periods] = [START_MS, beginNow([], START_MS)]
         const taken: number[] = []

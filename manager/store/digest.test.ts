@@ -2,7 +2,7 @@
  * Tests that the digest of a store depends only on its current objects and not on their history,
  * and that any difference between two objects results in different digests.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyTo, node, storeWith, task } from '../../test/build.ts'
 import { changeFor, type Wish, wish } from '../../test/changes.ts'
@@ -13,7 +13,7 @@ import { SCHEMA } from './schema.ts'
 import { DIGEST_INTERVAL, HASHES_PER_ENTRY, Store } from './store.ts'
 import type { View } from './view.ts'
 
-test('the incremental digest always equals one computed from scratch', () => {
+test('the incremental digest always equals one computed from scratch', async () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 9, size: 'max' }),
     read: fc.boolean(),
@@ -28,7 +28,7 @@ test('the incremental digest always equals one computed from scratch', () => {
 
     expect(store.digest()).toEqual(countedAnew(store.view()))
   })
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 test('the digest is zero for a new store, and after all objects are removed', () => {
@@ -61,7 +61,7 @@ test.each([
   expect(other.digest()).not.toEqual(storeWith({ tasks: [task()] }).digest())
 })
 
-test('a requested digest reflects the state at the time of the request, despite later changes', () => {
+test('a requested digest reflects the state at the time of the request, despite later changes', async () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 9, size: 'max' }),
     act: fc.constantFrom('cut', 'hash', 'digest', 'none', 'none'),
@@ -80,7 +80,7 @@ test('a requested digest reflects the state at the time of the request, despite 
 
     for (const { cut, view } of cuts) expect(cut.digest).toEqual(countedAnew(view))
   })
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 test('a store hashes a bounded number of objects per entry until its digest is complete', () => {

@@ -2,7 +2,7 @@
  * Checks that a lazily updated index and an eagerly updated one have the same contents after any
  * sequence of changes, reads and copies.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   type IndexTree,
@@ -29,7 +29,7 @@ const command = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('ask' as const), ...picks() }) },
 )
 
-test('a lazy index has the same contents as an eager one, on every fork', () => {
+test('a lazy index has the same contents as an eager one, on every fork', async () => {
   const property = fc.property(fc.array(command, { maxLength: 300, size: 'max' }), (commands) => {
     const forks: Fork[] = [{ late: newLazyIndex(), prompt: newTree(), edit: newEdit() }]
 
@@ -46,7 +46,7 @@ test('a lazy index has the same contents as an eager one, on every fork', () => 
 
     for (const { late, prompt } of forks) expect(contentOf(treeOf(late))).toEqual(contentOf(prompt))
   })
-  fc.assert(property, { numRuns: 200 })
+  await fc.assert(property, { numRuns: 200 })
 })
 
 test('a lazy index that is never read buffers a bounded number of links', () => {

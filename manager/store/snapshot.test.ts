@@ -2,14 +2,14 @@
  * Tests that restoring a snapshot reproduces the saved state, that equal states produce identical
  * bytes, and that corrupt snapshots are detected.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyTo, cluster, config, node, storeWith, task } from '../../test/build.ts'
 import { changeFor, modelOf, wish } from '../../test/changes.ts'
 import { CHUNK_BYTES_MAX, SnapshotReader, saveSnapshot } from './snapshot.ts'
 import { Store } from './store.ts'
 
-test('restore returns the saved state, however the bytes are chunked', () => {
+test('restore returns the saved state, however the bytes are chunked', async () => {
   const cuts = fc.array(fc.integer({ min: 1, max: 400 }), { minLength: 1 })
   const property = fc.property(
     fc.array(wish, { maxLength: 80, size: 'max' }),
@@ -32,7 +32,7 @@ test('restore returns the saved state, however the bytes are chunked', () => {
       expect(bytesOf(restored)).toEqual(bytesOf(store))
     },
   )
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 test('a snapshot captures the state at the time of the call, and all chunks but the last are full', () => {

@@ -174,7 +174,7 @@ function* chunksOf(records: Iterable<Uint8Array>): Generator<Uint8Array, undefin
   let length = 0
   for (const record of records) {
     for (const part of [lengthOf(record), record]) {
-      for (let from = 0; from < part.length; ) {
+      for (let from = 0; from < part.length;) {
         const piece = part.subarray(from, from + CHUNK_BYTES_MAX - length)
         chunk.set(piece, length)
         from += piece.length

@@ -2,7 +2,7 @@
  * Tests the store against a simple model made of maps. Also checks the indexes, and that writes
  * never affect a view taken earlier.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { emptyDigestCheck, emptyStoreChange, emptyStoreEntry } from '../../proto/gen/store.ts'
 import { applyTo, node, service, storeWith, task } from '../../test/build.ts'
@@ -14,7 +14,7 @@ import type { TableName, Tables, TableView, View } from './view.ts'
 
 const STAMP = { timeMs: 1_000, wallMs: 5_000 }
 
-test('views are not affected by later changes', () => {
+test('views are not affected by later changes', async () => {
   const property = fc.property(
     fc.array(fc.array(wish, { maxLength: 8, size: 'max' }), { maxLength: 40, size: 'max' }),
     (rounds) => {
@@ -36,10 +36,10 @@ test('views are not affected by later changes', () => {
       }
     },
   )
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
-test('the store holds the objects from its entries, sorted by id', () => {
+test('the store holds the objects from its entries, sorted by id', async () => {
   const property = fc.property(fc.array(wish, { maxLength: 200, size: 'max' }), (wishes) => {
     const store = new Store()
     const model = new Map<string, unknown>()
@@ -59,7 +59,7 @@ test('the store holds the objects from its entries, sorted by id', () => {
     )
     for (const ids of byTable) expect(ids).toEqual([...ids].sort())
   })
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 test('apply() fills version and times', () => {

@@ -2,7 +2,7 @@
  * Checks that updating a task with a delta (a step) gives the same result as replacing the whole
  * object.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { emptyNetworkAddress, emptyTask, emptyTaskStatus } from '../../proto/gen/objects.ts'
@@ -32,7 +32,7 @@ const anyTask = fc
   } as const)
   .map((fields) => task({ id: 't1', ...fields }))
 
-test('task deltas produce the same state as whole objects', () => {
+test('task deltas produce the same state as whole objects', async () => {
   let steps = 0
   const property = fc.property(fc.array(anyTask, { minLength: 2, maxLength: 6 }), (tasks) => {
     const [bySteps, whole] = [storeWith({ tasks: [MADE] }), storeWith({ tasks: [MADE] })]
@@ -52,7 +52,7 @@ test('task deltas produce the same state as whole objects', () => {
     }
     expect(bySteps.digest()).toEqual(whole.digest())
   })
-  fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 300 })
   expect(steps).toBeGreaterThan(10)
 })
 

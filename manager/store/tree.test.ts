@@ -2,7 +2,7 @@
  * Compares the tree with a sorted Map. Both must have the same contents in the same order, and
  * earlier versions of the tree must never change.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newId } from '../../lib/id.ts'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -23,7 +23,7 @@ import {
   walkValues,
 } from './tree.ts'
 
-test('orderedKey() ranks preserve string order', () => {
+test('orderedKey() ranks preserve string order', async () => {
   const texts = fc.oneof(
     fc.string({ unit: fc.constantFrom('0', '9', 'a', 'z', '-', 'A', '~', ' ', '\u{1f600}') }),
     fc.string({ unit: 'binary' }),
@@ -33,7 +33,7 @@ test('orderedKey() ranks preserve string order', () => {
     expect(orderedKey(low).rank).toBeLessThanOrEqual(orderedKey(high).rank)
     expect(Number.isSafeInteger(orderedKey(high).rank)).toBe(true)
   })
-  fc.assert(property, { numRuns: 2_000 })
+  await fc.assert(property, { numRuns: 2_000 })
 })
 
 test('orderedKey() tells ids apart that differ in one of their first ten characters', () => {
@@ -59,7 +59,7 @@ const command = fc.record({
 test.each([
   ['ordered', orderedKey],
   ['hashed', hashedKey],
-])('tree with %s keys behaves like a Map, and old roots do not change', (_, keyOf) => {
+])('tree with %s keys behaves like a Map, and old roots do not change', async (_, keyOf) => {
   const property = fc.property(fc.array(command, { maxLength: 900, size: 'max' }), (commands) => {
     const kept: [Node<number>, ReadonlyMap<string, number>][] = []
     const model = new Map<string, number>()
@@ -79,7 +79,7 @@ test.each([
 
     for (const [old, entries] of [...kept, [root, model] as const]) expectEqual(old, entries, keyOf)
   })
-  fc.assert(property, { numRuns: 60 })
+  await fc.assert(property, { numRuns: 60 })
 })
 
 test.each([

@@ -3,7 +3,7 @@
  * state as the store. If its queue overflows, it must get a reset instead of silently missing
  * changes.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyTo, node, storeWith, task } from '../../test/build.ts'
 import { changeFor, modelOf, wish } from '../../test/changes.ts'
@@ -11,7 +11,7 @@ import type { Change } from './change.ts'
 import { Store } from './store.ts'
 import type { StoreEvent, Subscription } from './watch.ts'
 
-test('the feed replays to the same state, also after resets', () => {
+test('the feed replays to the same state, also after resets', async () => {
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 6, size: 'max' }),
     drain: fc.boolean(),
@@ -29,7 +29,7 @@ test('the feed replays to the same state, also after resets', () => {
 
     expect(replica).toEqual(contentsOf(store))
   })
-  fc.assert(property, { numRuns: 100 })
+  await fc.assert(property, { numRuns: 100 })
 })
 
 test('an entry is delivered whole, with the objects before and after', () => {

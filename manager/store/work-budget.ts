@@ -66,7 +66,7 @@ export class WorkBudget {
   run<T>(spender: Spender, work: () => T, isAfterWrite = false): T {
     const bar = isAfterWrite ? undefined : this.findBar(spender)
     if (bar !== undefined) throw bar
-    for (let limitMs = STEP_MS; ; ) {
+    for (let limitMs = STEP_MS; ;) {
       const startMs = this.watch.cpuMs()
       let done: { readonly result: T } | undefined
       try {

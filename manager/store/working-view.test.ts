@@ -3,7 +3,7 @@
  * makes, reverts and proposes changes in random order, and commits the proposals later. It compares
  * the results with a simple reference model that keeps full copies of the state.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { applyTo, node, service, storeWith, task } from '../../test/build.ts'
 import { changeFor, type Model, modelOf, wish } from '../../test/changes.ts'
@@ -18,7 +18,7 @@ const command = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('commit' as const) }) },
 )
 
-test('a working view equals the applied state plus pending changes, across commits and rollbacks', () => {
+test('a working view equals the applied state plus pending changes, across commits and rollbacks', async () => {
   const property = fc.property(fc.array(command, { maxLength: 120, size: 'max' }), (commands) => {
     const store = new Store()
     const working = store.working()
@@ -65,7 +65,7 @@ test('a working view equals the applied state plus pending changes, across commi
     // store must therefore contain the same objects with the same versions.
     expect(modelOf(working.view)).toEqual(modelOf(store.view()))
   })
-  fc.assert(property, { numRuns: 150 })
+  await fc.assert(property, { numRuns: 150 })
 })
 
 test('a pending object has version 0 until its entry is applied', () => {

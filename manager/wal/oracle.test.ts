@@ -3,7 +3,7 @@
  * contain everything that was synced. It may also contain some of the data written later, but
  * nothing else.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { isDiskError } from '../../lib/disk.ts'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -116,8 +116,8 @@ const operation = fc.oneof(
 )
 type Operation = typeof operation extends fc.Arbitrary<infer T> ? T : never
 
-test('after any operations, a restart recovers all synced data and nothing that was not written', () => {
-  fc.assert(
+test('after any operations, a restart recovers all synced data and nothing that was not written', async () => {
+  await fc.assert(
     fc.property(fc.nat(), fc.array(operation, { maxLength: 40 }), (seed, operations) => {
       const run = new OracleRun(seed)
       for (const one of operations) run.step(one)

@@ -5,7 +5,7 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { NetworkChange } from '../../engine/network/change.ts'
 import type { ConfigNetwork } from '../../engine/network/config-network.ts'
@@ -380,7 +380,7 @@ test('reading the kernel during a change has no side effects', async () => {
     pause: fc.nat(40),
   })
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 30 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 30 }), async (steps) => {
       const kernel = new SlowKernel()
       kernel.whileReading = () => pass(10)
       const network = await open(kernel, mkdtempSync(join(folder, 'run-')))
@@ -667,7 +667,7 @@ test('a task on a node without an address does not prevent others from starting'
 
 test('links and kernel rules are set up even for unusual tables', async () => {
   await fc.assert(
-    fc.asyncProperty(strangeTables, strangeTables, async (first, second) => {
+    fc.property(strangeTables, strangeTables, async (first, second) => {
       const kernel = new SimKernel()
       const network = await open(kernel, mkdtempSync(join(folder, 'strange-')))
       for (const tables of [first, second]) {

@@ -477,7 +477,7 @@ export class LogCollector {
 }
 
 function writeAll(file: number, offset: number, bytes: Uint8Array): number {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     at += writeSync(file, bytes, at, bytes.length - at, offset + at)
   }
   return bytes.length

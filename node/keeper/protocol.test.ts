@@ -1,5 +1,5 @@
 /** Tests the encoding of requests, replies and errors between the daemon and the keeper. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
@@ -13,8 +13,8 @@ import {
   type KeeperRequest,
 } from './protocol.ts'
 
-test('frames are read complete and in order, however the bytes are split', () => {
-  fc.assert(
+test('frames are read complete and in order, however the bytes are split', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.string({ maxLength: 40 }), { maxLength: 8 }),
       fc.integer({ min: 1, max: 30 }),

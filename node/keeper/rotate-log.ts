@@ -95,7 +95,7 @@ function appendRest(from: string, to: string): void {
   const [source, target] = [openSync(from, 'r'), openSync(to, 'a')]
   try {
     const buffer = Buffer.allocUnsafe(64 * 1024)
-    for (let position = statSync(to).size; ; ) {
+    for (let position = statSync(to).size; ;) {
       const count = readSync(source, buffer, 0, buffer.length, position)
       if (count === 0) return
       writeSync(target, buffer, 0, count)

@@ -74,7 +74,7 @@ export class KeeperServer {
     this.#connections.add(socket)
     socket.on('close', () => this.#connections.delete(socket))
     socket.on('error', (error) => this.#log.warn({ error }, 'connection failed'))
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
         for (const fields of reader.push(bytes)) {
           void this.#answer(socket, fields.integer('id'), () =>

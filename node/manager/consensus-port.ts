@@ -115,7 +115,7 @@ export class ConsensusPort {
         if (isListening && !this.#isClosing) handlers.onFatal(reason)
         else reject(restoreError(error, start.directory))
       }
-      this.#worker.on('error', (error) => fail(error, error.stack ?? error.message))
+      this.#worker.on('error', (error: Error) => fail(error, error.stack ?? error.message))
       this.#worker.on('message', (message: FromThread) => {
         switch (message.kind) {
           case 'events':

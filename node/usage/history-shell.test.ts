@@ -122,7 +122,7 @@ test('30 days of 500 services, each deployed daily, fit into 10 MB and are saved
   const manager = new Manager()
   const { time } = manager
   const endMs = START_MS + HISTORY_MS - 1
-  for (let nextMs = START_MS; nextMs <= endMs; ) {
+  for (let nextMs = START_MS; nextMs <= endMs;) {
     Object.assign(time, { monotonicMs: nextMs, wallMs: nextMs })
     const day = (nextMs - START_MS) / DAY_MS
     // A hundred previews come and go each day, and the last day has none.

@@ -1,5 +1,5 @@
 /** Tests the format of the recovery file, also as editors and password managers give it back. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { decodeText } from '../../lib/text-file.ts'
 import { formatRecoveryFile, parseRecoveryFile } from './recovery-file.ts'
@@ -25,8 +25,8 @@ test('a file of the first format stays readable', () => {
   })
 })
 
-test('any password comes back as it was', () => {
-  fc.assert(
+test('any password comes back as it was', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', minLength: 1 }), (password) => {
       const text = decodeText(Buffer.from(formatRecoveryFile({ ...RECOVERY, password })), 'f')
 

@@ -1,5 +1,5 @@
 /** Tests reading a route's host, path and port, and that no text causes anything but a refusal. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { formatFields } from '../../lib/docker/csv.ts'
 import { isCode } from '../../lib/errors.ts'
@@ -81,10 +81,10 @@ test.each([
     expect(() => parse(`a.test${rest},scheme=${scheme}`)).toThrow('does not read HTTP')
 })
 
-test('any text gives a refusal, or a route with a plain host and path', () => {
+test('any text gives a refusal, or a route with a plain host and path', async () => {
   const pieces = [...'/.:,"*= \n\\%#$', '..', '80', 'x', '/x', ',match=exact', ',strip', ',rate=']
   const rest = fc.string({ unit: fc.constantFrom(...pieces), maxLength: 6 })
-  fc.assert(
+  await fc.assert(
     fc.property(rest, (text) => {
       let route: Route
       try {
@@ -99,9 +99,9 @@ test('any text gives a refusal, or a route with a plain host and path', () => {
   )
 })
 
-test("a header's value stays text, and sets no other option", () => {
+test("a header's value stays text, and sets no other option", async () => {
   const value = fc.string({ unit: fc.constantFrom(...'",:=\\%#$\' x', ',http=only', '%[src]') })
-  fc.assert(
+  await fc.assert(
     fc.property(value, (text) => {
       expect(parse(formatFields(['a.test', `request-header=x:${text}`]))).toEqual({
         ...emptyRoute,

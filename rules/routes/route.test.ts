@@ -1,5 +1,5 @@
 /** Tests the names of routes, what they match, and their order. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Route } from '../../proto/gen/routes.ts'
 import { parseRoute } from './parse-route.ts'
@@ -34,9 +34,9 @@ test.each(ORDERED)('the route %s has the key %s and matches %s', (text, key, pat
   expect(requests.filter((path) => matchesPath(route, path)).join(' ')).toBe(paths)
 })
 
-test('compareRoutes() puts the closest match first, from any order', () => {
+test('compareRoutes() puts the closest match first, from any order', async () => {
   const routes = ORDERED.map(([text]) => parse(text))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.shuffledSubarray(routes), (some) => {
       expect(some.toSorted(compareRoutes)).toEqual(routes.filter((route) => some.includes(route)))
     }),

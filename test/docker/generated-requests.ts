@@ -2,7 +2,8 @@
  * Generates the ports, addresses, names, mount options and numbers of requests, valid or not.
  * `test/e2e/engine-comparison.test.ts` lets a real Engine decide which ones must work.
  */
-import fc, { type Arbitrary } from 'fast-check'
+import type { Arbitrary } from 'fast-check'
+import * as fc from 'fast-check'
 import { rawNumber } from '../../lib/json/large-numbers.ts'
 
 const { array, constant, constantFrom, integer, oneof, record, tuple } = fc

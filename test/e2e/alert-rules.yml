@@ -75,10 +75,22 @@ tests:
       - { series: 'tsswarm_route_tasks_healthy{service="db",route="b"}', values: 0x20 }
       - { series: 'tsswarm_route_requests_total{service="db",route="b"}', values: 0+600x20 }
       - { series: 'tsswarm_route_errors_total{service="db",route="b"}', values: 0+600x20 }
-      - { series: 'tsswarm_route_requests_total{service="web",route="a",instance="m2"}', values: 0+600x16 stale }
-      - { series: 'tsswarm_route_errors_total{service="web",route="a",instance="m2"}', values: 0+60x16 stale }
-      - { series: 'tsswarm_route_requests_total{service="web",route="a",instance="m1"}', values: _x17 90000+600x3 }
-      - { series: 'tsswarm_route_errors_total{service="web",route="a",instance="m1"}', values: _x17 900+60x3 }
+      - {
+          series: 'tsswarm_route_requests_total{service="web",route="a",instance="m2"}',
+          values: 0+600x16 stale,
+        }
+      - {
+          series: 'tsswarm_route_errors_total{service="web",route="a",instance="m2"}',
+          values: 0+60x16 stale,
+        }
+      - {
+          series: 'tsswarm_route_requests_total{service="web",route="a",instance="m1"}',
+          values: _x17 90000+600x3,
+        }
+      - {
+          series: 'tsswarm_route_errors_total{service="web",route="a",instance="m1"}',
+          values: _x17 900+60x3,
+        }
       - { series: 'tsswarm_route_certificate_order_failed{host="a"}', values: 1x20 }
       - { series: 'tsswarm_route_certificate_expiring{host="a"}', values: 1x20 }
       - { series: 'tsswarm_volume_home_up{volume="db"}', values: 0x20 }

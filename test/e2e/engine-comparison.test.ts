@@ -6,7 +6,7 @@
 import { execFileSync } from 'node:child_process'
 import { type IncomingMessage, request } from 'node:http'
 import { text } from 'node:stream/consumers'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { isObject, type Json, listAt, textAt } from '../../lib/json/json.ts'
@@ -115,7 +115,7 @@ test.for(Object.entries(REQUESTS))(
     const differences: string[] = []
     let accepted = 0
 
-    for (const given of fc.sample(requests, COUNT)) {
+    for (const given of await fc.sample(requests, { numRuns: COUNT })) {
       const read = (shown: unknown): string =>
         typeof shown === 'string' ? shown : String(project(given, shown))
       const ours = read(await attempt(cluster.host(1).socket, kind, given))

@@ -48,7 +48,7 @@ beforeAll(async () => {
     socket.write('HTTP/1.1 101 UPGRADED\r\nconnection: upgrade\r\nupgrade: tcp\r\n\r\n')
     socket.pipe(socket)
   })
-  const refuser = http2.createServer().on('stream', (stream) => {
+  const refuser = http2.createServer().on('stream', (stream: http2.ServerHttp2Stream) => {
     stream.respond({ 'content-type': 'application/grpc', 'grpc-status': '5' }, { endStream: true })
   })
   const tasks = await Promise.all([

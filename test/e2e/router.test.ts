@@ -66,7 +66,7 @@ describe('the options of routes', () => {
         events = response.setHeader('content-type', 'text/event-stream')
         response.write('data: 1\n\n')
       }),
-      grpc: http2.createServer().on('stream', (stream) => {
+      grpc: http2.createServer().on('stream', (stream: http2.ServerHttp2Stream) => {
         stream.respond({ 'content-type': 'application/grpc' }, { waitForTrailers: true })
         stream.on('wantTrailers', () => stream.sendTrailers({ 'grpc-status': '0' }))
         stream.pipe(stream)

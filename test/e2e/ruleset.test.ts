@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { openHostNetwork } from '../../node/host/host-network.ts'
@@ -56,7 +56,9 @@ async function listRulesets(tables: readonly NetworkTable[]): Promise<readonly s
 }
 
 test('nft accepts the rulesets of any state, and the simulated kernel is as strict as nft', async () => {
-  const states = fc.sample(fc.tuple(strangeTables, fc.nat(), fc.constantFrom(...WRONG)), STATES)
+  const states = await fc.sample(fc.tuple(strangeTables, fc.nat(), fc.constantFrom(...WRONG)), {
+    numRuns: STATES,
+  })
   for (const [tables, at, wrong] of states) {
     const rulesets = await listRulesets(tables)
     const [last = ''] = rulesets.slice(-1)
@@ -79,7 +81,7 @@ test('a real kernel accepts the commands for any state, and tasks start', async 
   try {
     const [here] = hosts
     if (here === undefined) return
-    for (const tables of fc.sample(strangeTables, 12)) {
+    for (const tables of await fc.sample(strangeTables, { numRuns: 12 })) {
       await setTables(here, tables)
       const { netnsPath } = await here.host.attachNetwork('t2', {
         mode: 'link',

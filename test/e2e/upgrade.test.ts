@@ -69,7 +69,7 @@ test('during an upgrade nothing is written that the older version cannot read', 
 test('new fields pass through the older version', async () => {
   // The third host still runs the older version, and must be the leader. If it has lost the
   // leadership, keep restarting the current leader until the third host wins an election.
-  for (let leader = await cluster.leader(third); leader !== third; ) {
+  for (let leader = await cluster.leader(third); leader !== third;) {
     await change(leader, newer)
     leader = await cluster.leader(third)
   }
@@ -102,7 +102,7 @@ test('the newer version is used once all managers have it, and no write is lost'
 
   let count = 0
   await cluster.untilNodes(first, 'the next version to be spoken', () => true)
-  for (let note: unknown = ''; note !== 'newer'; ) note = await noteOf(first, `after-${++count}`)
+  for (let note: unknown = ''; note !== 'newer';) note = await noteOf(first, `after-${++count}`)
   const written = (await writer?.stop()) ?? []
   expect(written.length).toBeGreaterThan(100)
   for (const host of cluster.hosts) {

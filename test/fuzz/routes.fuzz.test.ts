@@ -3,7 +3,7 @@
  * node. No request may end the process, get status 500, block the main thread for a second, leak
  * memory, or change anything outside the caller's scope. A finding names the request that caused it.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newSeededRandom, type SeededRandom } from '../../lib/random.ts'
 import { readCpuMs } from '../cpu-time.ts'

@@ -2,7 +2,7 @@
  * Two tokens and an administrator run random commands. Neither token may read, change, block or
  * answer for anything of the others, or reach the host. A finding lists the fewest commands that show it.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { findPermission } from '../../api/access/permissions.ts'
 import { ROUTES } from '../../api/routes/all-routes.ts'

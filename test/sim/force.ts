@@ -37,7 +37,7 @@ export function forceNewCluster(world: World, node: SimNode): void {
   node.disk.heal()
   const { raftId } = node
   let surviving: Surviving | undefined
-  for (let isDone = false; !isDone; ) {
+  for (let isDone = false; !isDone;) {
     try {
       surviving ??= readLog(world, node)
       replace(world, node, surviving)

@@ -739,7 +739,7 @@ export class SimNode {
     if (this.#isPumping) return
     this.#isPumping = true
     this.guard(() => {
-      for (let isBusy = true; isBusy; ) {
+      for (let isBusy = true; isBusy;) {
         const consensus = this.#pumpConsensus()
         const manager = !this.#isMainStalled() && this.#pumpManager()
         const agent = !this.#isMainStalled() && this.#pumpAgent()

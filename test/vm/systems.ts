@@ -17,7 +17,15 @@ export type System = {
 }
 
 const BOOT = ['linux-image-amd64', 'initramfs-tools', 'kmod', 'qemu-guest-agent', 'busybox-static']
-const NETWORK_TOOLS = ['iproute2', 'nftables', 'conntrack', 'wireguard-tools', 'iptables']
+/** Node.js needs libatomic to run any test of these tools. */
+const NETWORK_TOOLS = [
+  'iproute2',
+  'nftables',
+  'conntrack',
+  'wireguard-tools',
+  'iptables',
+  'libatomic1',
+]
 const RUNTIME = ['containerd', 'runc', 'tini']
 const OPTIONAL_TOOLS = [
   'rsync',

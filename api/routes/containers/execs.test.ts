@@ -108,7 +108,7 @@ class Visit {
   constructor(target: string, body: unknown) {
     this.socket = connect({ path, allowHalfOpen: true })
     this.closed = new Promise((resolve) => this.socket.once('end', resolve))
-    this.socket.on('data', (data) => {
+    this.socket.on('data', (data: Buffer) => {
       this.#received = Buffer.concat([this.#received, data])
     })
     const text = JSON.stringify(body)

@@ -5,10 +5,10 @@ services:
     environment:
       RELEASE: ${RELEASE}
     secrets: [db_password]
-    ports: ['8080:80']
+    ports: ["8080:80"]
     stop_grace_period: 30s
     healthcheck:
-      test: [CMD, wget, -qO-, 'http://127.0.0.1/page']
+      test: [CMD, wget, -qO-, "http://127.0.0.1/page"]
       interval: 10s
     deploy:
       replicas: 3
@@ -24,7 +24,18 @@ services:
       start_period: 5m
   redis:
     image: redis:7
-    command: [redis-server, --dir, /data, --appendonly, 'yes', --appendfsync, always, --protected-mode, 'no']
+    command:
+      [
+        redis-server,
+        --dir,
+        /data,
+        --appendonly,
+        "yes",
+        --appendfsync,
+        always,
+        --protected-mode,
+        "no",
+      ]
     volumes: [visits:/data]
     healthcheck:
       test: [CMD, redis-cli, -e, ping]
@@ -40,7 +51,7 @@ volumes:
         to: ${BACKUPS}
         password_secret: backup_password
         interval: 24h
-        at: '03:00'
+        at: "03:00"
         keep: { daily: 7, weekly: 4 }
   visits:
     x-tsswarm: *safety

@@ -4,7 +4,7 @@ services:
     image: nginx:1.29
     entrypoint: [/run.sh]
     command: [a, "b $$c"]
-    environment: { A: "1", B: , PRICE: "5$$" }
+    environment: { A: "1", B, PRICE: "5$$" }
     working_dir: /srv
     user: "33:33"
     group_add: ["44"]
@@ -15,7 +15,15 @@ services:
     stdin_open: true
     stop_signal: SIGINT
     stop_grace_period: 1m30s
-    healthcheck: { test: "curl x", interval: 1s, timeout: 1500ms, retries: 4, start_period: 3s, start_interval: 1s }
+    healthcheck:
+      {
+        test: "curl x",
+        interval: 1s,
+        timeout: 1500ms,
+        retries: 4,
+        start_period: 3s,
+        start_interval: 1s,
+      }
     extra_hosts: ["db=10.0.0.1", "six=::1"]
     dns: [1.1.1.1]
     dns_search: [a.b]
@@ -34,14 +42,24 @@ services:
     volumes:
       - data:/d:ro
       - /srv/a:/e
-      - { type: bind, source: /a, target: /b, read_only: true, bind: { propagation: rslave, recursive: readonly, create_host_path: false } }
+      - {
+          type: bind,
+          source: /a,
+          target: /b,
+          read_only: true,
+          bind: { propagation: rslave, recursive: readonly, create_host_path: false },
+        }
       - { type: volume, source: nfs, target: /n, volume: { nocopy: true, subpath: q } }
       - { type: tmpfs, target: /t, tmpfs: { size: 1000, mode: 0777 } }
       - /anonymous
       - old:/old
     secrets: [{ source: key, target: k, mode: 0400 }]
     configs: [page, { source: text, target: /t.txt, uid: "5" }]
-    networks: { front: { aliases: [www], driver_opts: { com.docker.network.endpoint.ifname: front5 } }, out: }
+    networks:
+      {
+        front: { aliases: [www], driver_opts: { com.docker.network.endpoint.ifname: front5 } },
+        out,
+      }
     ports: ["80:80", { target: 99, mode: host }, "7000"]
     logging: { driver: json-file, options: { max-size: 1m } }
     cpuset: 0-3
@@ -55,25 +73,62 @@ services:
       replicas: 3
       labels: { x: "y" }
       endpoint_mode: vip
-      update_config: { parallelism: 2, delay: 5s, failure_action: rollback, monitor: 1s, max_failure_ratio: 0.5, order: start-first }
+      update_config:
+        {
+          parallelism: 2,
+          delay: 5s,
+          failure_action: rollback,
+          monitor: 1s,
+          max_failure_ratio: 0.5,
+          order: start-first,
+        }
       rollback_config: { parallelism: 0 }
       resources:
         limits: { cpus: "0.5", memory: 1g, pids: 7 }
-        reservations: { cpus: "0.25", memory: 64M, generic_resources: [{ discrete_resource_spec: { kind: gpu, value: 2 } }] }
+        reservations:
+          {
+            cpus: "0.25",
+            memory: 64M,
+            generic_resources: [{ discrete_resource_spec: { kind: gpu, value: 2 } }],
+          }
       restart_policy: { condition: on-failure, delay: 1s, max_attempts: 3, window: 2m }
-      placement: { constraints: ["node.role==manager"], preferences: [{ spread: node.labels.zone }], max_replicas_per_node: 2 }
+      placement:
+        {
+          constraints: ["node.role==manager"],
+          preferences: [{ spread: node.labels.zone }],
+          max_replicas_per_node: 2,
+        }
     x-tsswarm:
       max_unavailable: 1
       preserve_source: true
       restart_max_delay: 5m
       disconnect: { lost_after: 30s, keep: original }
       placement: { strategy: binpack, affinity: [cache], anti_affinity: [db, other] }
-  db: { image: postgres, ports: [{ target: 1, published: "54", mode: host, host_ip: 127.0.0.1 }], deploy: { endpoint_mode: dnsrr, mode: global } }
+  db:
+    {
+      image: postgres,
+      ports: [{ target: 1, published: "54", mode: host, host_ip: 127.0.0.1 }],
+      deploy: { endpoint_mode: dnsrr, mode: global },
+    }
   migrate: { image: x, scale: 2 }
-  cache: { image: redis, network_mode: host, gpus: all, privileged: true, read_only: true, healthcheck: { disable: true } }
+  cache:
+    {
+      image: redis,
+      network_mode: host,
+      gpus: all,
+      privileged: true,
+      read_only: true,
+      healthcheck: { disable: true },
+    }
   plain: { image: x, network_mode: bridge }
 networks:
-  front: { attachable: true, driver_opts: { encrypted: "" }, ipam: { config: [{ subnet: 10.9.0.0/24, gateway: 10.9.0.1 }] }, labels: { q: r } }
+  front:
+    {
+      attachable: true,
+      driver_opts: { encrypted: "" },
+      ipam: { config: [{ subnet: 10.9.0.0/24, gateway: 10.9.0.1 }] },
+      labels: { q: r },
+    }
   out: { external: true, name: outside }
 volumes:
   data:

@@ -4,11 +4,12 @@
  * The node's own builder does the work (`../build.ts`). It supports only Dockerfiles, not
  * BuildKit's low-level LLB format.
  */
-import { Duplex, Readable, Writable } from 'node:stream'
+import { type Duplex, Readable, Writable } from 'node:stream'
 import type { ImagePlatform } from '../../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { needsBuildKit } from '../../../lib/dockerfile/needs-buildkit.ts'
 import { SwarmError } from '../../../lib/errors.ts'
+import { joinStreams } from '../../../lib/io/duplex.ts'
 import type { Log } from '../../../lib/log.ts'
 import {
   controlService,
@@ -172,8 +173,7 @@ export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Du
   const writable = new Writable({
     write: (data: Uint8Array, _, done) => void stream.send({ data }).then(() => done(), done),
   })
-  // An error without a listener would end the daemon. The connection's user sees it close.
-  return Duplex.from({ readable, writable }).on('error', () => undefined)
+  return joinStreams(readable, writable)
 }
 
 function toRecord({ image, sizeBytes, isShared }: CachedStep): UsageRecord {

@@ -9,7 +9,7 @@ export class ByteReader {
 
   /** Yields the next `count` bytes, or fewer if the stream ends before. */
   async *stream(count: number): AsyncGenerator<Uint8Array, void> {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       if (this.#pending.length === 0) {
         const next = await this.#pieces.next()
         if (next.done === true) return

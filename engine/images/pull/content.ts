@@ -157,7 +157,7 @@ export class Content {
 
   /** containerd allows one writer for a blob, and two pulls can need the same manifest or layer. */
   async #downloadInTurn(blob: BlobWrite): Promise<void> {
-    for (const untilMs = performance.now() + LOCK_WAIT_MS; ; ) {
+    for (const untilMs = performance.now() + LOCK_WAIT_MS; ;) {
       try {
         return await this.#download(blob)
       } catch (error) {

@@ -91,7 +91,7 @@ export class Downloads {
    */
   async fetchBlob(descriptor: Descriptor, { fetch, leaseId }: Download): Promise<void> {
     const { digest } = descriptor
-    for (let isOurs = false; ; ) {
+    for (let isOurs = false; ;) {
       try {
         await this.#running.join(digest, fetch.signal, (signal) => {
           isOurs = true

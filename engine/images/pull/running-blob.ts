@@ -72,7 +72,7 @@ export class RunningBlob {
   ): AsyncGenerator<Uint8Array, void> {
     await using opened = file
     yield new Uint8Array()
-    for (let at = from; at < this.#sizeBytes; ) {
+    for (let at = from; at < this.#sizeBytes;) {
       const length = Math.min(PIECE_BYTES, this.#offset - at)
       if (length > 0) {
         const { bytesRead, buffer } = await opened.read(Buffer.alloc(length), 0, length, at)

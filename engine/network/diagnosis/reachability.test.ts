@@ -31,7 +31,7 @@ class Net {
   }
 
   pass(ms: number): void {
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       const asked = this.reachability.takeDue(this.nowMs)
       this.probes += asked.length
       const answers = asked.filter((node) => this.#answers(node))

@@ -1,5 +1,5 @@
 /** Tests how DNS queries from a node's tasks are answered, given a set of network tables. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../../lib/random.ts'
 import {
@@ -326,14 +326,14 @@ test('answerName() refuses external names for a task without external access', (
   expect(askText('A', 'db', '172.28.0.3')).toBe('10.0.2.2')
 })
 
-test('answerName() answers any query', () => {
+test('answerName() answers any query', async () => {
   const part = fc.oneof(
     fc.constantFrom('web', 'front', 'tasks', '_http', '_tcp', 'in-addr', 'ip6', 'arpa', '10', 'f'),
     fc.string(),
   )
   const kinds = ['records', 'nxdomain', 'forward', 'refused']
 
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(part, { maxLength: 36 }),
       fc.constantFrom('A', 'AAAA', 'PTR', 'SRV', 'other'),

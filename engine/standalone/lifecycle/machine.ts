@@ -52,7 +52,7 @@ export class ContainerMachine {
     table.now = now
     this.#accept(input)
     // A job's progress can end the wait of any other job.
-    for (let hasMoved = true; hasMoved; ) {
+    for (let hasMoved = true; hasMoved;) {
       hasMoved = false
       for (const job of table.jobs.values()) {
         while (advance(job, now.nowMs, table.effects)) hasMoved = true

@@ -213,7 +213,7 @@ export class Repository {
 
   /** Throws when the server has missed two checks in a row. ssh does the same by itself. */
   async #watchServer(signal: AbortSignal): Promise<never> {
-    for (let misses = 0; ; ) {
+    for (let misses = 0; ;) {
       await delay(this.#session.host.answerMs, undefined, { signal })
       try {
         await this.probe(signal)

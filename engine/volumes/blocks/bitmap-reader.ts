@@ -36,7 +36,7 @@ export async function readBitmap(path: string, name: string): Promise<readonly E
     const size = Number(infos.find((each) => each.readUInt16BE(0) === 0)?.readBigUInt64BE(2))
     if (contexts.length !== 1 || !(size > 0)) throw new Error(`NBD offers no bitmap ${name}`)
     const extents: Extent[] = []
-    for (let start = 0; start < size; ) {
+    for (let start = 0; start < size;) {
       socket.write(newRequest(start, Math.min(REQUEST_BYTES_MAX, size - start)))
       const status = await readStatus(read)
       for (let at = 4; at < status.length; at += 8) {
@@ -52,7 +52,7 @@ export async function readBitmap(path: string, name: string): Promise<readonly E
 }
 
 async function readReplies(read: Read): Promise<readonly Buffer[]> {
-  for (const replies: Buffer[] = []; ; ) {
+  for (const replies: Buffer[] = []; ;) {
     const head = await read(20)
     const [type, body] = [head.readUInt32BE(12), await read(head.readUInt32BE(16))]
     if (type === REPLY.ack) return replies

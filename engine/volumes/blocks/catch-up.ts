@@ -72,7 +72,7 @@ export async function receiveDifferences(
     const length = Math.min(BATCH_BYTES, file.size - offset)
     home.ask(await hashAtMirror(file, offset, length))
     let [start, run]: [number, Uint8Array[]] = [0, []]
-    for (let isOpen = true; isOpen; ) {
+    for (let isOpen = true; isOpen;) {
       const { block, data } = await home.next()
       isOpen = data.length > 0
       // Neighbours are written together.

@@ -38,7 +38,7 @@ export async function applyRepairs(file: BlockFile): Promise<void> {
     if (bytesRead < length) throw new Error(`${logOf(file)} ends too early`)
     return buffer
   }
-  for (let left = (await log.stat()).size; left > 0; ) {
+  for (let left = (await log.stat()).size; left > 0;) {
     const head = await read(HEAD_BYTES)
     const data = await read(head.readDoubleBE(HEAD_BYTES / 2))
     await image.write(head.readDoubleBE(0), data)

@@ -122,7 +122,7 @@ export class StorageDaemon {
     const pid = this.findPid()
     if (pid === undefined) return
     process.kill(pid, signal)
-    for (const untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
+    for (const untilMs = performance.now() + END_MS; performance.now() < untilMs;) {
       const status = readKernelFile(`/proc/${pid}/status`)
       if (status === '' || done.test(status)) return
       await delay(POLL_MS)

@@ -194,7 +194,7 @@ export class History {
       return
     }
     const holes: Extent[] = []
-    for (let start = used.indexOf(0); start >= 0; ) {
+    for (let start = used.indexOf(0); start >= 0;) {
       const end = used.indexOf(1, start)
       holes.push({ start: start * CHUNK_BYTES, end: (end < 0 ? used.length : end) * CHUNK_BYTES })
       start = end < 0 ? -1 : used.indexOf(0, end)

@@ -20,7 +20,7 @@ export async function readManifest(path: string): Promise<Iterable<SlotRun> | un
 
 export async function writeManifest(path: string, slots: Uint32Array): Promise<void> {
   const numbers = [0]
-  for (let chunk = 0; chunk < slots.length; ) {
+  for (let chunk = 0; chunk < slots.length;) {
     const [first, slot = 0] = [chunk, slots[chunk++]]
     if (slot === 0) continue
     while (slots[chunk] === slot + chunk - first) chunk++

@@ -300,7 +300,7 @@ export class HomeLinks {
     if (!link?.isComplete || !readers.some(({ jobId }) => jobId === link.id)) return false
     await this.#options.blocks.allocate(file, sizeBytes)
     const { size } = await stat(file.path)
-    for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs; ) {
+    for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs;) {
       if (this.#watches.get(file.name)?.renewedBytes === size) return true
       if ((await readLinkId(file)) !== link.id) break
       await delay(POLL_MS)
@@ -328,7 +328,7 @@ export class HomeLinks {
   ): Promise<void> {
     const attempt = async (mount: BlockMount): Promise<boolean> =>
       work(mount, await this.#check(file, mount))
-    for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs; ) {
+    for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs;) {
       if (await this.#options.blocks.withMount(file, attempt)) return
       // The mirror's takeover waits for the task that wants this mount.
       if ((await this.#findHome(file))?.isCutOff) break

@@ -1,5 +1,5 @@
 /** Tests the text format of unlock keys, which is the same as in Docker Swarm. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { formatUnlockKey, parseUnlockKey } from './unlock-key.ts'
 
@@ -8,8 +8,8 @@ test('the text of 32 zero bytes is the same as in Swarm', () => {
   expect(formatUnlockKey(new Uint8Array())).toBe('')
 })
 
-test('every key can be restored from its text', () => {
-  fc.assert(
+test('every key can be restored from its text', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 32, maxLength: 32 }), (key) => {
       expect(parseUnlockKey(`${formatUnlockKey(key)}\n`)).toEqual(key)
     }),

@@ -34,7 +34,7 @@ async function probe(task: Server, route: Route): Promise<string | undefined> {
   const { port } = task.address() as AddressInfo
   const address = `127.0.0.1:${port}`
   const proxy = createProxy((client) =>
-    client.once('data', (first) => {
+    client.once('data', (first: Buffer) => {
       const upstream = connect(port, '127.0.0.1').on('error', () => client.destroy())
       upstream.write(first.subarray(formatProbeLine(address).length))
       client.on('error', () => upstream.destroy())

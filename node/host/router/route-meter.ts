@@ -54,7 +54,7 @@ export class RouteMeter {
     try {
       await this.read()
       follower.counts = []
-      for (let sinceMs = performance.now(); !signal.aborted; ) {
+      for (let sinceMs = performance.now(); !signal.aborted;) {
         await this.#nextRound()
         if (this.#isBlind) continue
         const usage = { periodMs: Math.round(performance.now() - sinceMs), counts: follower.counts }
@@ -112,7 +112,7 @@ export class RouteMeter {
   async #readWorker(pid: number, reader: StatReader): Promise<Counters | undefined> {
     const reading = reader.read()
     try {
-      for (let step = reading.next(); ; ) {
+      for (let step = reading.next(); ;) {
         if (step.done) return step.value
         const [answer = ''] = await this.#master.tell(pid, [step.value])
         step = reading.next(answer)

@@ -166,7 +166,7 @@ export class KeeperConnection {
     socket.write(
       encodeFrame({ id: helloId, request: { kind: 'hello', protocol: PROTOCOL_VERSION } }),
     )
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
         for (const fields of reader.push(bytes)) {
           if (fields.has('event')) this.#receiveEvent(fields)

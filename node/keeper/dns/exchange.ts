@@ -126,7 +126,7 @@ function askOverTcp(query: Buffer, { server, port }: Destination, onEnd: OnEnd):
   }
   socket.on('error', () => end(undefined))
   socket.on('close', () => end(undefined))
-  socket.on('data', (bytes) => {
+  socket.on('data', (bytes: Buffer) => {
     received = Buffer.concat([received, bytes])
     const [message] = splitMessages(received).messages
     if (message !== undefined) end(isAnswerTo(query, message) ? message : undefined)

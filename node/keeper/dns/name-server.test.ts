@@ -155,7 +155,7 @@ test('an answer that is too large for UDP is complete over TCP', async () => {
     // middle.
     const bytes = Buffer.concat([newQuery('tasks.web', 1), newQuery('web', 2)].map(withLength))
     socket.write(bytes.subarray(0, 20), () => socket.write(bytes.subarray(20)))
-    socket.on('data', (more) => {
+    socket.on('data', (more: Buffer) => {
       received = Buffer.concat([received, more])
       const { messages } = splitMessages(received)
       if (messages.length < 2) return

@@ -117,7 +117,7 @@ export class NameServer {
     socket.setTimeout(IDLE_MS, () => socket.destroy())
     let received: Buffer = Buffer.alloc(0)
     let unanswered = 0
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       const { messages, rest } = splitMessages(Buffer.concat([received, bytes]))
       received = rest
       unanswered += messages.length

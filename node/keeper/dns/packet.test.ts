@@ -2,7 +2,7 @@
  * Tests how DNS messages are parsed and encoded. No input may cause an exception.
  */
 import { type Answer, decode, encode, RECURSION_DESIRED } from 'dns-packet'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { NameRecord } from '../../../engine/network/dns/name-answer.ts'
 import {
@@ -94,10 +94,10 @@ test('readQuery() accepts only queries with one question', () => {
   expect(readQuery(queryBytes('a').subarray(0, 15))).toBeUndefined()
 })
 
-test('readQuery() reads names that another library encoded', () => {
+test('readQuery() reads names that another library encoded', async () => {
   const label = fc.stringMatching(/^[a-zA-Z0-9_-]{1,63}$/)
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(label, { minLength: 1, maxLength: 3 }), (labels) => {
       expect(query(labels.join('.')).question).toEqual({ name: labels.join('.'), type: 'A' })
     }),
@@ -141,7 +141,7 @@ test.each([
   expect(readLifetime(bytes)?.seconds).toBe(seconds)
 })
 
-test('no input makes the parser throw, and every parsed query can be answered', () => {
+test('no input makes the parser throw, and every parsed query can be answered', async () => {
   const whole = encode({
     type: 'response',
     questions: [{ name: 'a.b', type: 'A' }],
@@ -161,7 +161,7 @@ test('no input makes the parser throw, and every parsed query can be answered', 
     })
   const random = fc.uint8Array({ minLength: 12, maxLength: 1_300 }).map((each) => Buffer.from(each))
 
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(changed, random), (bytes) => {
       const found = readQuery(bytes)
       isAnswerTo(queryBytes('web.front'), bytes)

@@ -289,7 +289,7 @@ type RecordPosition = { readonly type: number; readonly at: number; readonly end
  */
 function readRecords(message: Buffer, start: number, count: number): readonly RecordPosition[] {
   const places: RecordPosition[] = []
-  for (let end = start; places.length < count; ) {
+  for (let end = start; places.length < count;) {
     const at = skipName(message, end)
     end = at + RECORD_HEAD_BYTES + message.readUInt16BE(at + 8)
     if (end > message.length) throw new RangeError('a record extends past the end of the message')

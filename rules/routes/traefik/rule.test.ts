@@ -1,5 +1,5 @@
 /** Tests reading the rules of Traefik routers, also against a direct evaluation of random rules. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'
 import { matchesPath } from '../route.ts'
@@ -70,7 +70,7 @@ type Rule = { readonly text: string; readonly matches: (host: string, path: stri
 const HOSTS = ['a.test', 'b.test']
 const PATHS = ['/', '/x', '/x/', '/xy', '/x/y']
 
-test('the targets of a rule match exactly the requests that the rule matches', () => {
+test('the targets of a rule match exactly the requests that the rule matches', async () => {
   const leaves: readonly Rule[] = [
     ...[...HOSTS, ...HOSTS, ...HOSTS].map(
       (name): Rule => ({ text: `Host(\`${name}\`)`, matches: (host) => host === name }),
@@ -93,7 +93,7 @@ test('the targets of a rule match exactly the requests that the rule matches', (
       ),
     ),
   }))
-  fc.assert(
+  await fc.assert(
     fc.property(rule, ({ text, matches }) => {
       let targets: ReturnType<typeof parseRule> = []
       try {

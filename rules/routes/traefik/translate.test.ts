@@ -2,7 +2,7 @@
  * Tests the translation of Traefik labels: what each label becomes, what is refused, and that random
  * routers treat no request differently from a model of Traefik.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
@@ -520,7 +520,7 @@ describe('bounds', () => {
   })
 })
 
-test('every request is treated as Traefik would, or redirected to HTTPS', () => {
+test('every request is treated as Traefik would, or redirected to HTTPS', async () => {
   const router = fc.record({
     host: fc.constantFrom('x.a.test', 'x.a.test', '*.a.test'),
     matcher: fc.constantFrom('Path', 'PathPrefix', 'PathPrefix'),
@@ -538,7 +538,7 @@ test('every request is treated as Traefik would, or redirected to HTTPS', () => 
       ['web', 'websecure'].map((entryPoint) => ({ host, path, entryPoint })),
     ),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(routers, (all) => {
       let routes: readonly Route[] = []
       try {

@@ -271,7 +271,7 @@ export class Environment {
    */
   stabilize(ids: readonly number[]): void {
     const members = ids.map((id) => this.#member(id))
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       isDone = true
       const section = (title: string, body: () => void): void => {
         isDone = false

@@ -62,7 +62,7 @@ function untilEvent(event) {
 }
 
 async function until(what, look) {
-  for (const endMs = Date.now() + WAIT_MS; Date.now() < endMs; ) {
+  for (const endMs = Date.now() + WAIT_MS; Date.now() < endMs;) {
     const found = await look()
     if (found !== undefined) return found
     await new Promise((resolve) => setTimeout(resolve, 100))

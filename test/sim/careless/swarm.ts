@@ -126,7 +126,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   }
 
   run(ms: number): void {
-    for (const untilMs = this.schedule.nowMs + ms; this.schedule.nowMs < untilMs; ) {
+    for (const untilMs = this.schedule.nowMs + ms; this.schedule.nowMs < untilMs;) {
       const tickMs = this.schedule.nowMs + TICK_MS
       while (this.schedule.step(tickMs));
       this.group.tick()

@@ -2,7 +2,7 @@
  * Tests `judge()`, the linearizability checker, against known results and against a brute-force
  * implementation that tries every order.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { judge, type Operation } from './linearizable.ts'
 
@@ -97,7 +97,7 @@ describe('judge()', () => {
     })
   })
 
-  test('agrees with a brute-force search', () => {
+  test('agrees with a brute-force search', async () => {
     const value = fc.constantFrom('', 'a', 'b')
     const operation = fc.record({
       kind: fc.constantFrom('write', 'read', 'swap', 'append', 'attempt'),
@@ -117,7 +117,7 @@ describe('judge()', () => {
       }),
     )
 
-    fc.assert(
+    await fc.assert(
       fc.property(histories, ({ list, times }) => {
         const operations = list.map(({ kind, from, to, isAnswered }, at): Operation<string> => {
           const [one = 0, two = 0] = [times[2 * at], times[2 * at + 1]]

@@ -58,7 +58,7 @@ export class SealChecker {
     }
     const key = this.#keys.get(path)
     if (key === undefined) return
-    for (let at = 0; at + RECORD_HEADER_BYTES <= bytes.length; ) {
+    for (let at = 0; at + RECORD_HEADER_BYTES <= bytes.length;) {
       const view = new DataView(bytes.buffer, bytes.byteOffset + at)
       const length = view.getUint32(LENGTH_AT)
       if (length === 0) return

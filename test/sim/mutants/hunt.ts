@@ -28,7 +28,7 @@ export type Hunt = {
 /** Runs seeds with the planted bug until one finds it or all seeds have been tried. */
 export async function huntMutant(mutant: Mutant, { from, count }: Seeds): Promise<Hunt> {
   const spoilt: number[] = []
-  for (let next = from; next < from + count; ) {
+  for (let next = from; next < from + count;) {
     const failed = await findFailure(mutant, { from: next, count: from + count - next })
     if (failed === undefined) break
     next = failed.seed + 1

@@ -132,7 +132,7 @@ export class NotifyWorld {
   }
 
   run(ms: number): void {
-    for (const endMs = this.swarm.now + ms; this.swarm.now < endMs; ) {
+    for (const endMs = this.swarm.now + ms; this.swarm.now < endMs;) {
       this.swarm.advance(STEP_MS)
       const hasQuorum = this.managers.filter(isInGroup).length > 1
       while (hasQuorum && !isInGroup(this.leader)) this.elect()

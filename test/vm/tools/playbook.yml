@@ -23,6 +23,15 @@
         networks: [an_swarm]
         secrets: [{ secret_name: an_key }]
         publish: [{ published_port: 8095, target_port: 80 }]
-        mounts: [{ type: bind, source: /usr/share, target: /share, readonly: true, propagation: rprivate }]
+        mounts:
+          [
+            {
+              type: bind,
+              source: /usr/share,
+              target: /share,
+              readonly: true,
+              propagation: rprivate,
+            },
+          ]
         limits: { memory: 64M }
         update_config: { parallelism: 1, delay: 1s }
