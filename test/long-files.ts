@@ -26,7 +26,7 @@ const SECONDS = {
   'front-door': 60,
   git: 70,
   'going-back': 150,
-  'going-back-guides': 420,
+  'going-back-guides': 460,
   health: 70,
   'image-exchange': 90,
   install: 190,
@@ -71,8 +71,8 @@ const ALONE_SECONDS = {
   // Another test's mount namespace would keep a volume mounted, and so spoil a switch of sides.
   'volume-mirrors': 120,
 }
-/** A share adds about ten minutes to a run, on each of the two cores. */
-const SHARE_SECONDS_MAX = 2 * 11 * 60
+/** A share adds about nine minutes to a run, on each of the two cores. */
+const SHARE_SECONDS_MAX = 2 * 9 * 60
 
 const COSTS: ReadonlyMap<string, number> = new Map([
   ...Object.entries(SECONDS).map(([name, seconds]) => [pathOf(name), seconds] as const),
