@@ -139,13 +139,14 @@ const patternsOf = new WeakMap<Filters, Patterns>()
  */
 export function passesPattern(filters: Filters, filter: string, name: string): boolean {
   if (!filters.has(filter)) return true
-  const patterns = patternsOf.get(filters) ?? { budget: new PatternBudget(), compiled: new Map() }
-  patternsOf.set(filters, patterns)
+  const patterns = patternsOf.getOrInsertComputed(filters, () => ({
+    budget: new PatternBudget(),
+    compiled: new Map(),
+  }))
   const what = `invalid filter '${filter}'`
   return passes(filters, filter, (value) => {
     if (value === name) return true
-    const matchers = patterns.compiled.get(value) ?? listMatchers(value, what)
-    patterns.compiled.set(value, matchers)
+    const matchers = patterns.compiled.getOrInsertComputed(value, () => listMatchers(value, what))
     return patterns.budget.test(matchers, name, what)
   })
 }

@@ -149,9 +149,7 @@ export class UsageHistory {
 
   #enter({ kind, id }: Key, index: number): Entry {
     const key = formatKey({ kind, id })
-    const entry = this.#entries.get(key) ?? { kind, id, index, series: undefined, marks: [] }
-    this.#entries.set(key, entry)
-    return entry
+    return this.#entries.getOrInsert(key, { kind, id, index, series: undefined, marks: [] })
   }
 
   #findSeries(entry: Entry): UsageSeries | undefined {

@@ -59,8 +59,7 @@ export class Reachability {
     for (const raftId of this.#probedMs.keys())
       if (!voters.includes(raftId)) this.#probedMs.delete(raftId)
     const silent = voters.filter((raftId) => {
-      const probedMs = this.#probedMs.get(raftId) ?? this.#nowMs
-      this.#probedMs.set(raftId, probedMs)
+      const probedMs = this.#probedMs.getOrInsert(raftId, this.#nowMs)
       return raftId !== this.#raftId && this.#nowMs - probedMs >= SILENT_MS
     })
     return voters.length === 0 || silent.length < voters.length / 2

@@ -541,8 +541,7 @@ const contexts = new WeakMap<ChannelCredentials, SecureContext>()
 
 function toNativeCredentials(credentials: ChannelCredentials): grpc.ChannelCredentials {
   if (credentials.kind === 'insecure') return grpc.credentials.createInsecure()
-  const context = contexts.get(credentials) ?? newContext(credentials)
-  contexts.set(credentials, context)
+  const context = contexts.getOrInsertComputed(credentials, () => newContext(credentials))
   return grpc.credentials.createFromSecureContext(context, {
     rejectUnauthorized: credentials.ca !== undefined,
   })

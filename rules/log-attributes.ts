@@ -67,14 +67,11 @@ export function newNameTest(): NameTest {
   const budget = new PatternBudget()
   const known = new Map<string, { matcher: Matcher; results: Map<string, boolean> }>()
   return (option, pattern, name) => {
-    const entry = known.get(pattern) ?? {
+    const entry = known.getOrInsertComputed(pattern, () => ({
       matcher: withErrorContext(option, () => compilePattern(pattern)),
       results: new Map<string, boolean>(),
-    }
-    known.set(pattern, entry)
-    const isSelected = entry.results.get(name) ?? budget.test([entry.matcher], name, option)
-    entry.results.set(name, isSelected)
-    return isSelected
+    }))
+    return entry.results.getOrInsertComputed(name, () => budget.test([entry.matcher], name, option))
   }
 }
 

@@ -44,8 +44,11 @@ export class IdentityChecker {
     try {
       const { iss: url = '' } = decodeJwt(identity)
       if (!named.has(url)) throw new Error('no token trusts its issuer')
-      const issuer = this.#issuers.get(url) ?? { held: undefined, triedMs: 0, loading: undefined }
-      this.#issuers.set(url, issuer)
+      const issuer = this.#issuers.getOrInsert(url, {
+        held: undefined,
+        triedMs: 0,
+        loading: undefined,
+      })
       const { held } = issuer
       return await this.#check(identity, () => this.#getKeys(url, issuer)).catch((error) => {
         const isUnknownKey =

@@ -77,8 +77,7 @@ async function readConfigs(
   { backend, events }: Api,
   images: readonly NodeImage[],
 ): Promise<Configs> {
-  const known = CONFIGS.get(events) ?? new Map()
-  CONFIGS.set(events, known)
+  const known = CONFIGS.getOrInsert(events, new Map())
   const used = images.filter(({ users }) => users.length > 0)
   if (known.size > CONFIGS_MAX) known.clear()
   for (const { id } of used) {

@@ -286,8 +286,7 @@ export class OverviewFeed {
       if (task === undefined || service === undefined) return undefined
       const hasDetails = service.spec?.annotations?.name === this.#history
       if (!hasDetails && !isPresent(task)) return undefined
-      const isOld = oldTests.get(service.id) ?? newOutdatedTest(view, service)
-      oldTests.set(service.id, isOld)
+      const isOld = oldTests.getOrInsertComputed(service.id, () => newOutdatedTest(view, service))
       return taskToRow(explain(task), { isOld: isOld(task), hasDetails })
     }
   }

@@ -135,11 +135,7 @@ export class TaskEventBuilder {
     const health = task.status?.health?.state
     const healthNumber = health === undefined ? 0 : HealthStateNumber[health] + 1
     const key = (TaskStateNumber[state] * 4 + healthNumber) * 2 + Number(isTaskWanted)
-    const known = this.#facts.get(key)
-    if (known !== undefined) return known
-    const facts = { state, isWanted: isTaskWanted, health }
-    this.#facts.set(key, facts)
-    return facts
+    return this.#facts.getOrInsert(key, { state, isWanted: isTaskWanted, health })
   }
 }
 

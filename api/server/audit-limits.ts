@@ -51,8 +51,7 @@ export class AuditLimits {
   /** Writes the entry, unless too many entries with this key were written in this period. */
   appendMinor(key: string, entry: AuditEntry): void {
     const nowMs = this.#api.wallMs()
-    const period = this.#periods.get(key) ?? { startMs: nowMs, count: 0, skipped: undefined }
-    this.#periods.set(key, period)
+    const period = this.#periods.getOrInsert(key, { startMs: nowMs, count: 0, skipped: undefined })
     this.#timer ??= setTimeout(() => this.flush(), PERIOD_MS).unref()
     if (Math.abs(nowMs - period.startMs) >= PERIOD_MS)
       Object.assign(period, { startMs: nowMs, count: 0 })

@@ -63,8 +63,9 @@ export async function lookUpImages(
     // A job often borrows the image of a database only for its client.
     if (isJob({ spec })) return [name, []] as const
     const image = spec.task?.container?.image ?? ''
-    const paths = found.get(image) ?? findPaths(backend, image).catch(() => undefined)
-    found.set(image, paths)
+    const paths = found.getOrInsertComputed(image, () =>
+      findPaths(backend, image).catch(() => undefined),
+    )
     return [name, (await raceTimeout(paths, LOOKUP_MS)) ?? []] as const
   })
   return new Map(await Promise.all(entries))

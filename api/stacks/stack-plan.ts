@@ -49,8 +49,9 @@ export function describePlan(
     const placement = next === undefined ? {} : describePlacement(view, later, id)
     if (service === undefined) return { ...head, ...placement }
     const stack = findStackName(service) ?? ''
-    const hideStored = hiders.get(stack) ?? newValueHider(listStoredValues(view, stack))
-    hiders.set(stack, hideStored)
+    const hideStored = hiders.getOrInsertComputed(stack, () =>
+      newValueHider(listStoredValues(view, stack)),
+    )
     return {
       ...head,
       Fields:

@@ -20,11 +20,7 @@ export class JsonCache<T extends object> {
    * argument. The extra fields can change at any time, so they are not cached.
    */
   text(object: T, members: JsonObject = {}): string {
-    let text = this.#texts.get(object)
-    if (text === undefined) {
-      text = JSON.stringify(this.#toJson(object))
-      this.#texts.set(object, text)
-    }
+    const text = this.#texts.getOrInsertComputed(object, () => JSON.stringify(this.#toJson(object)))
     const added = JSON.stringify(members)
     return added === '{}' ? text : `${text.slice(0, -1)},${added.slice(1)}`
   }

@@ -198,9 +198,8 @@ function groupById<T extends { readonly id: string }>(
   const groups = new Map<string, readonly [T, string[]]>()
   for (const volume of volumes)
     for (const item of list(volume)) {
-      const group = groups.get(item.id) ?? [item, []]
+      const group = groups.getOrInsertComputed(item.id, () => [item, []])
       group[1].push(volume.name)
-      groups.set(item.id, group)
     }
   return [...groups.values()]
 }

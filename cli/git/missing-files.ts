@@ -158,8 +158,9 @@ function newMatcher(sources: readonly (readonly string[])[]): (name: string, gap
     const depth = gap.isFolder ? name.split('/').length : Infinity
     const toPattern = (names: readonly string[]): string =>
       names.slice(0, depth).join('/').replace(/^[!#]/, '?') || '*'
-    const rules = byDepth.get(depth) ?? parseIgnoreRules(sources.map(toPattern).join('\n'))
-    byDepth.set(depth, rules)
+    const rules = byDepth.getOrInsertComputed(depth, () =>
+      parseIgnoreRules(sources.map(toPattern).join('\n')),
+    )
     return rules.excludes(name)
   }
 }

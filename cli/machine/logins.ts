@@ -20,13 +20,11 @@ export class Logins {
   /** Returns the login to a host. Await it before the next one, or the questions of `ssh` mix. */
   open(address: SshAddress): Promise<Login> {
     const key = formatSshAddress(address)
-    const earlier = this.#attempts.get(key)
-    if (earlier !== undefined) return earlier
-    const say = (line: string): void => this.#progress.say(nameOf(address), line)
-    say('logging in')
-    const attempt = Login.open(address, this.#world.env, say)
-    this.#attempts.set(key, attempt)
-    return attempt
+    return this.#attempts.getOrInsertComputed(key, () => {
+      const say = (line: string): void => this.#progress.say(nameOf(address), line)
+      say('logging in')
+      return Login.open(address, this.#world.env, say)
+    })
   }
 
   /** Returns the first of a context's managers that answers, and the nodes of its swarm. */

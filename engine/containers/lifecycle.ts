@@ -264,11 +264,7 @@ export class Lifecycle {
   }
 
   #markRunning(taskId: string): PromiseWithResolvers<Exit> {
-    const known = this.#running.get(taskId)
-    if (known !== undefined) return known
-    const running = Promise.withResolvers<Exit>()
-    this.#running.set(taskId, running)
-    return running
+    return this.#running.getOrInsertComputed(taskId, () => Promise.withResolvers<Exit>())
   }
 
   /**

@@ -154,9 +154,7 @@ class Build implements ImageBuild {
   }
 
   #read({ id, name }: BuildImage): Promise<Contents> {
-    const known = this.#contents.get(id) ?? this.#readContents(name)
-    this.#contents.set(id, known)
-    return known
+    return this.#contents.getOrInsertComputed(id, () => this.#readContents(name))
   }
 
   async #readContents(name: string): Promise<Contents> {

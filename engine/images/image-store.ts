@@ -466,8 +466,10 @@ export class ContainerdImageStore implements LocalImages {
     sizes: Map<string, Promise<number>>,
   ): Promise<readonly ImageLayer[]> {
     const layers = chainIds.map(async (chainId) => {
-      const size = sizes.get(chainId) ?? this.#sizes.get(chainId) ?? this.#sizeOf(chainId)
-      sizes.set(chainId, size)
+      const size = sizes.getOrInsertComputed(
+        chainId,
+        () => this.#sizes.get(chainId) ?? this.#sizeOf(chainId),
+      )
       const sizeBytes = await size
       // Do not cache a size of 0, because it may only mean that the layer is not unpacked yet.
       if (sizeBytes === 0) sizes.delete(chainId)

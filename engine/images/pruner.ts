@@ -355,8 +355,7 @@ export class Pruner {
     return images
       .filter((image) => !isExempt(image))
       .map(({ name }) => {
-        const use = this.#uses.get(name) ?? { usedMs: nowMs, services: new Map() }
-        this.#uses.set(name, use)
+        const use = this.#uses.getOrInsert(name, { usedMs: nowMs, services: new Map() })
         return { name, usedMs: use.usedMs, services: new Map(use.services) }
       })
   }

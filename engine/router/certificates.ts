@@ -25,9 +25,7 @@ const planned: WeakMap<RouterCertificate, readonly CertificateFile[]> = new Weak
 
 export function planCertificates(all: Iterable<RouterCertificate>): readonly CertificateFile[] {
   return [...all].flatMap((certificate) => {
-    const files = planned.get(certificate) ?? listFiles(certificate)
-    planned.set(certificate, files)
-    return files
+    return planned.getOrInsertComputed(certificate, () => listFiles(certificate))
   })
 }
 

@@ -131,9 +131,9 @@ export function formatFiles(
   const pieces = [...plan.routes, ...plan.logins].map((each) => {
     const backend = backends.get(each.name)
     if (backend === undefined) return formatBackend(each, [], plan.settings)
-    const text = backendTexts.get(backend) ?? formatBackend(each, backend.servers, plan.settings)
-    backendTexts.set(backend, text)
-    return text
+    return backendTexts.getOrInsertComputed(backend, () =>
+      formatBackend(each, backend.servers, plan.settings),
+    )
   })
   return new Map<string, readonly string[]>([
     ...[...files].map(([name, text]) => [name, [text]] as const),

@@ -103,10 +103,10 @@ export function needsReload(worker: WorkerState, version: string): boolean {
 }
 
 function countRetired(servers: ReadonlyMap<string, ServerState>): number {
-  const count =
-    retiredCounts.get(servers) ?? [...servers.values()].filter(({ isReady }) => !isReady).length
-  retiredCounts.set(servers, count)
-  return count
+  return retiredCounts.getOrInsertComputed(
+    servers,
+    () => [...servers.values()].filter(({ isReady }) => !isReady).length,
+  )
 }
 
 /**

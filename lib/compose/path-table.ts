@@ -13,8 +13,7 @@ export function newPathTable<T>(rules: Readonly<Record<string, T>>): PathTable<T
   for (const [pattern, rule] of Object.entries(rules)) {
     let branch = root
     for (const name of pattern.split('.')) {
-      const next = branch.branches.get(name) ?? { rule: undefined, branches: new Map() }
-      branch.branches.set(name, next)
+      const next = branch.branches.getOrInsert(name, { rule: undefined, branches: new Map() })
       branch = next
     }
     branch.rule = rule

@@ -276,9 +276,7 @@ export class NetworkBook {
   }
 
   #touch(networkId: string, touch: Touch): void {
-    const touches = this.#touched.get(networkId)
-    if (touches === undefined) this.#touched.set(networkId, [touch])
-    else touches.push(touch)
+    this.#touched.getOrInsert(networkId, []).push(touch)
   }
 
   #findIngress(): void {

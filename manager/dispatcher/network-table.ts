@@ -88,13 +88,12 @@ export class NetworkTable {
 
   /** Returns the messages with all that a node needs. `taskIds` are its tasks. */
   describeAll(part: Part, nodeId: string, taskIds: readonly string[]): readonly NetworkChange[] {
-    const whole = this.#wholes.get(nameOf(part)) ?? {
+    const whole = this.#wholes.getOrInsertComputed(nameOf(part), () => ({
       ...this.#newChange(part),
       full: true,
       endpoints: [...this.#endpoints.values()].filter((each) => this.#isIn(part, each)),
       services: [...this.#services.values()],
-    }
-    this.#wholes.set(nameOf(part), whole)
+    }))
     const endpoints = [nodeId, ...taskIds]
       .flatMap((id) => this.#endpoints.get(id) ?? [])
       .filter((each) => !this.#isIn(part, each))

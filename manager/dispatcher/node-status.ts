@@ -232,8 +232,7 @@ export class NodeStatus {
   ): string | undefined {
     const { nodeId, instance } = heartbeat
     if (view.nodes.get(nodeId) === undefined) return `node ${nodeId} is not part of the swarm`
-    const heard = this.#heartbeats.get(nodeId) ?? newCloneDetection(this.#nowMs)
-    this.#heartbeats.set(nodeId, heard)
+    const heard = this.#heartbeats.getOrInsertComputed(nodeId, () => newCloneDetection(this.#nowMs))
     const before = heard.refused?.instance
     const wasOverdue = this.#nowMs >= getOverdueMs(heard, heartbeat.periodMs)
     const reason = noteHeartbeat(heard, { ...heartbeat, nowMs: this.#nowMs })

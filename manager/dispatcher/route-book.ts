@@ -111,9 +111,9 @@ export class RouteBook {
     if (wanted === undefined) return { ...emptyRouterChange, full: true }
     const digest = this.#versions.digestOf(wanted)
     if (wanted !== this.#table) return diffTables(sent, wanted, digest)
-    const change = this.#differences.get(sent ?? NOTHING) ?? diffTables(sent, wanted, digest)
-    this.#differences.set(sent ?? NOTHING, change)
-    return change
+    return this.#differences.getOrInsertComputed(sent ?? NOTHING, () =>
+      diffTables(sent, wanted, digest),
+    )
   }
 
   #isAffectedBy(change: Change): boolean {

@@ -70,15 +70,13 @@ export class ShieldBook {
   diff(sent: ShieldTable = NOTHING): ShieldChange {
     const wanted = this.#table
     if (wanted === undefined) return emptyShieldChange
-    const change = this.#differences.get(sent) ?? {
+    return this.#differences.getOrInsertComputed(sent, () => ({
       isOn: true,
       isPartial: sent !== NOTHING,
       digest: this.#versions.digestOf(wanted),
       hosts: [...wanted.values()].filter((host) => sent.get(host.id) !== host),
       removedIds: [...sent.keys()].filter((id) => !wanted.has(id)),
-    }
-    this.#differences.set(sent, change)
-    return change
+    }))
   }
 
   #update(view: View, nodeIds: readonly string[]): void {

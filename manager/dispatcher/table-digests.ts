@@ -29,8 +29,7 @@ export function newEntrySum<T extends object>(
   return (entries) => {
     let sum = 0
     for (const entry of entries) {
-      const hash = hashes.get(entry) ?? hashEntry(entry, write)
-      hashes.set(entry, hash)
+      const hash = hashes.getOrInsertComputed(entry, () => hashEntry(entry, write))
       sum = (sum + hash) % MODULUS
     }
     return sum
@@ -52,9 +51,7 @@ export class TableVersions<T extends object> {
   }
 
   digestOf(table: T): string {
-    const digest = this.#digests.get(table) ?? this.#compute(table)
-    this.#digests.set(table, digest)
-    return digest
+    return this.#digests.getOrInsertComputed(table, () => this.#compute(table))
   }
 
   find(digest: string | undefined): T | undefined {

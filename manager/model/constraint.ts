@@ -46,11 +46,7 @@ const parsed = new WeakMap<Placement, readonly Constraint[]>()
  */
 export function parseConstraints(placement: Placement | undefined): readonly Constraint[] {
   if (placement === undefined || placement.constraints.length === 0) return []
-  const known = parsed.get(placement)
-  if (known !== undefined) return known
-  const constraints = placement.constraints.map(parseConstraint)
-  parsed.set(placement, constraints)
-  return constraints
+  return parsed.getOrInsertComputed(placement, () => placement.constraints.map(parseConstraint))
 }
 
 export function matchesConstraints(constraints: readonly Constraint[], node: Node): boolean {

@@ -76,11 +76,9 @@ export function newDirtyTest(
 ): (task: Task) => boolean {
   const differences = new Map<number, SpecDifference>()
   return (task) => {
-    let difference = differences.get(task.specVersion)
-    if (difference === undefined) {
-      difference = compareSpecs(task, service)
-      differences.set(task.specVersion, difference)
-    }
+    const difference = differences.getOrInsertComputed(task.specVersion, () =>
+      compareSpecs(task, service),
+    )
     return isDirtyBy(difference, task, { service, node: findNode(task.nodeId) })
   }
 }

@@ -119,8 +119,10 @@ export class Notifier {
     for (const destination of view.destinations.list()) {
       const key = destination.id
       if (this.#pending.has(key)) continue
-      const courier = this.#couriers.get(key) ?? new Courier(newId(this.#random))
-      this.#couriers.set(key, courier)
+      const courier = this.#couriers.getOrInsertComputed(
+        key,
+        () => new Courier(newId(this.#random)),
+      )
       const errand = isolate('destinations', key, () =>
         courier.tick(destination, isLeading, { now, monotonicMs }),
       )

@@ -66,9 +66,7 @@ export function listSlots(
   for (const task of view.tasks.by('service', service.id)) {
     const key = slotKey(task)
     if (key === undefined || getVersion(task) !== version) continue
-    const tasks = slots.get(key)
-    if (tasks === undefined) slots.set(key, [task])
-    else tasks.push(task)
+    slots.getOrInsert(key, []).push(task)
   }
   return [...slots].map(([key, tasks]) => newSlot(key, tasks)).sort(compareSlots)
 }

@@ -22,8 +22,7 @@ export function findFollowedTagProblems({ view }: Pick<Facts, 'view'>): readonly
     const key = `follow ${service.id}`
     const cause = getTagStatus(followed).message
     const shared = cause.replaceAll(`${settings.repository}:${settings.tag}`, settings.registry)
-    const first = firstKeys.get(shared) ?? key
-    firstKeys.set(shared, first)
+    const first = firstKeys.getOrInsert(shared, key)
     return [
       {
         key,

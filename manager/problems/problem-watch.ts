@@ -60,9 +60,9 @@ export class ProblemWatch {
   /** Returns the problems that the caller may read. */
   listFor(caller: ApiCaller): readonly ListedProblem[] {
     if (this.#facts === undefined) return []
-    const listed = this.#limited.get(caller) ?? limitProblems(this.listed, caller, this.#facts)
-    this.#limited.set(caller, listed)
-    return listed
+    return this.#limited.getOrInsertComputed(caller, () =>
+      limitProblems(this.listed, caller, this.#facts),
+    )
   }
 
   getReports(monotonicMs: number): Reports {

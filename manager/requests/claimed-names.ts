@@ -125,9 +125,7 @@ function checkHosts({ caller, before, was, is }: SpecWrite): void {
   if (added.length === 0) return
   const owned = new Map<Owner, boolean>()
   const isOwn = ({ owner }: HostClaim): boolean => {
-    const isIn = owned.get(owner) ?? owns(caller, { owner })
-    owned.set(owner, isIn)
-    return isIn
+    return owned.getOrInsertComputed(owner, () => owns(caller, { owner }))
   }
   for (const route of added) {
     // A remembered route keeps others away, but gives no right to a host that they have got since.

@@ -142,11 +142,7 @@ function buildTree(
 }
 
 function branchOf(above: DraftBranch, value: string): DraftBranch {
-  const known = above.branches.get(value)
-  if (known !== undefined) return known
-  const made = newDraftBranch(value)
-  above.branches.set(value, made)
-  return made
+  return above.branches.getOrInsertComputed(value, () => newDraftBranch(value))
 }
 
 function newDraftBranch(value: string): DraftBranch {

@@ -69,9 +69,7 @@ export function groupChanges(
   const groups = new Map<string, Change[]>()
   for (const change of changes) {
     const key = groupKey(change, before)
-    const group = groups.get(key)
-    if (group === undefined) groups.set(key, [change])
-    else group.push(change)
+    groups.getOrInsert(key, []).push(change)
   }
   const rankOf = ([first]: readonly Change[]): number => Number(first?.table === 'clusters')
   return [...groups.values()].sort((a, b) => rankOf(a) - rankOf(b))

@@ -113,9 +113,7 @@ export function treeOf(index: LazyIndex): IndexTree {
   const byKey = new Map<string, Link[]>()
   for (const { links } of late.toReversed()) {
     for (const link of links) {
-      const others = byKey.get(link.key)
-      if (others === undefined) byKey.set(link.key, [link])
-      else others.push(link)
+      byKey.getOrInsert(link.key, []).push(link)
     }
   }
   const edit = newEdit()

@@ -117,14 +117,13 @@ export class Lookups {
 
   #use(question: Question): Entry {
     const key = `${question.kind} ${question.image} ${question.registryAuth}`
-    const entry = this.#entries.get(key) ?? {
+    const entry = this.#entries.getOrInsertComputed(key, () => ({
       question,
       usedRound: 0,
       pending: undefined,
       last: undefined,
       failures: 0,
-    }
-    this.#entries.set(key, entry)
+    }))
     entry.usedRound = this.#round
     return entry
   }

@@ -28,8 +28,7 @@ export function migrateServices(view: View): readonly Change[] {
   // The tasks of a service share one spec, in memory and in the log.
   const opened = new Map<TaskSpec | undefined, TaskSpec | undefined>()
   for (const task of view.tasks.list()) {
-    const spec = opened.get(task.spec) ?? openTask(task.spec)
-    opened.set(task.spec, spec)
+    const spec = opened.getOrInsertComputed(task.spec, () => openTask(task.spec))
     if (spec !== task.spec)
       changes.push({ kind: 'update', table: 'tasks', object: { ...task, spec } })
   }

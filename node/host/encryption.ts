@@ -218,8 +218,7 @@ export class Encryption {
     for (const name of this.#idleSinceMs.keys())
       if (!idle.some((link) => link.name === name)) this.#idleSinceMs.delete(name)
     const dropped = idle.filter(({ name }) => {
-      const sinceMs = this.#idleSinceMs.get(name) ?? nowMs
-      this.#idleSinceMs.set(name, sinceMs)
+      const sinceMs = this.#idleSinceMs.getOrInsert(name, nowMs)
       return nowMs - sinceMs >= IDLE_MS
     })
     for (const { name } of dropped)

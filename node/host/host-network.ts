@@ -208,8 +208,9 @@ export class HostNetwork {
     // A macvlan network's parent interface might have been created since the kernel state was
     // cached. If the interface is not in the cache, read the kernel again.
     if (this.#lacksParent(networks)) await this.#kernel.refresh()
-    const link = this.#links.get(taskId) ?? withBridge(this.#newLink(taskId, networks), isOnBridge)
-    this.#links.set(taskId, link)
+    const link = this.#links.getOrInsertComputed(taskId, () =>
+      withBridge(this.#newLink(taskId, networks), isOnBridge),
+    )
     try {
       await this.#reconcileTask(link)
     } catch (error) {

@@ -19,9 +19,8 @@ export class LogPositions {
   readonly #known = new Map<string, Position>()
 
   note(taskId: string, { stream, timestampMs, timestampNs }: LogLine): void {
-    const position = this.#tasks.get(taskId) ?? {}
+    const position = this.#tasks.getOrInsert(taskId, {})
     position[stream] = { timestampMs, timestampNs }
-    this.#tasks.set(taskId, position)
   }
 
   /**

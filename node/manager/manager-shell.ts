@@ -437,16 +437,14 @@ export class ManagerShell implements LoopPart {
 
   #link(member: Member): Link {
     const key = linkKeyOf(member)
-    const known = this.#channels.get(key)
-    if (known !== undefined) return known
-    const channel = newChannel(member.addr, {
-      credentials: credentialsOf(this.#options.identity(), member.nodeId),
-      keepaliveTimeMs: KEEPALIVE_MS,
-      keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
+    return this.#channels.getOrInsertComputed(key, () => {
+      const channel = newChannel(member.addr, {
+        credentials: credentialsOf(this.#options.identity(), member.nodeId),
+        keepaliveTimeMs: KEEPALIVE_MS,
+        keepaliveTimeoutMs: KEEPALIVE_TIMEOUT_MS,
+      })
+      return { channel, client: newClient(channel, controlService) }
     })
-    const link = { channel, client: newClient(channel, controlService) }
-    this.#channels.set(key, link)
-    return link
   }
 
   #forward(id: number, to: Member, request: WriteRequest): void {

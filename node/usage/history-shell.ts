@@ -140,8 +140,7 @@ export class HistoryShell {
       if (!members.some(({ nodeId }) => nodeId === id)) this.#peers.delete(id)
     const pulls = members.flatMap((member) => {
       if (member.nodeId === this.#options.nodeId) return []
-      const peer = this.#peers.get(member.nodeId) ?? { dueMs: 0, failures: 0, sinceWallMs: 0 }
-      this.#peers.set(member.nodeId, peer)
+      const peer = this.#peers.getOrInsert(member.nodeId, { dueMs: 0, failures: 0, sinceWallMs: 0 })
       return peer.dueMs <= time.monotonicMs ? [this.#pull(member, peer, time.wallMs)] : []
     })
     // A new member does not know the others yet.

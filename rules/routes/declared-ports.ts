@@ -11,10 +11,9 @@ const known = new WeakMap<object, readonly number[]>()
 export function listRoutePorts({ serviceAnnotations, status }: Task): readonly number[] {
   const labels = serviceAnnotations?.labels
   if (labels === undefined) return []
-  const named =
-    known.get(labels) ??
-    listOwnRoutes(labels).flatMap(({ port, redirect }) => (redirect === undefined ? port : []))
-  known.set(labels, named)
+  const named = known.getOrInsertComputed(labels, () =>
+    listOwnRoutes(labels).flatMap(({ port, redirect }) => (redirect === undefined ? port : [])),
+  )
   const exposed = status?.container?.exposedPorts ?? []
   return [...new Set(named.flatMap((port) => port || (exposed.length === 1 ? exposed : [])))]
 }

@@ -94,8 +94,7 @@ function followCluster(
   setMaxListeners(0, output, signal)
   const followed = new Set<string>()
   const follow = async (node: Node): Promise<void> => {
-    const position = positions.get(node.id) ?? { timeMs: startMs, seen: [] }
-    positions.set(node.id, position)
+    const position = positions.getOrInsert(node.id, { timeMs: startMs, seen: [] })
     const query = { sinceMs: position.timeMs, tail: TAIL_MAX, follow: true, signal }
     for await (const { text } of readNode(api, node, query, position))
       if (!output.write(`${text}\n`)) await once(output, 'drain')

@@ -376,8 +376,7 @@ function formatEvent(event: BuildEvent, reports: Map<string, PullReport>): strin
     case 'image':
       return lineOf({ aux: { ID: event.id } })
     case 'pull': {
-      const report = reports.get(event.image) ?? new PullReport(event.image)
-      reports.set(event.image, report)
+      const report = reports.getOrInsertComputed(event.image, () => new PullReport(event.image))
       return report.toLines(event.event).map(lineOf).join('')
     }
     default:

@@ -49,10 +49,9 @@ export const stackRoutes: readonly Route[] = [
     for (const service of view.services.list()) {
       const name = findStackName(service)
       if (name === undefined) continue
-      const stack = stacks.get(name) ?? { count: 0, updatedMs: 0 }
+      const stack = stacks.getOrInsert(name, { count: 0, updatedMs: 0 })
       stack.count += 1
       stack.updatedMs = Math.max(stack.updatedMs, service.meta?.updatedMs ?? 0)
-      stacks.set(name, stack)
     }
     const names = [...stacks].sort(([left], [right]) => (left < right ? -1 : 1))
     return names.map(([name, { count, updatedMs }]) => ({

@@ -316,9 +316,8 @@ function newRecord(address: string): AddressRecord {
  */
 function append<T>(map: Map<string, T[]>, name: string, values: readonly T[]): void {
   const key = name.toLowerCase()
-  const list = map.get(key) ?? []
+  const list = map.getOrInsert(key, [])
   for (const value of values) list.push(value)
-  map.set(key, list)
 }
 
 function fullName([first = '']: readonly string[], network: string): string {

@@ -290,8 +290,7 @@ function newRetryLimit(limitMs: number): (line: string) => boolean {
     const request = line.slice(0, line.indexOf(' '))
     if (line.includes('operation successful')) sinceMs.delete(request)
     if (!isRetry(line)) return false
-    const firstMs = sinceMs.get(request) ?? performance.now()
-    sinceMs.set(request, firstMs)
+    const firstMs = sinceMs.getOrInsertComputed(request, () => performance.now())
     return performance.now() - firstMs > limitMs
   }
 }

@@ -57,10 +57,10 @@ export class Histories {
   }
 
   of(volumeId: string): History {
-    const history =
-      this.#known.get(volumeId) ?? new History(this.#options.programs, join(this.folder, volumeId))
-    this.#known.set(volumeId, history)
-    return history
+    return this.#known.getOrInsertComputed(
+      volumeId,
+      () => new History(this.#options.programs, join(this.folder, volumeId)),
+    )
   }
 
   async list(): Promise<readonly History[]> {

@@ -490,9 +490,7 @@ export class HomeLinks {
 
   #getWatch(name: string, linkId: string): Watch {
     if (this.#watches.get(name)?.linkId !== linkId) this.#forget(name)
-    const watch = this.#watches.get(name) ?? { linkId, progress: '', progressMs: 0 }
-    this.#watches.set(name, watch)
-    return watch
+    return this.#watches.getOrInsert(name, { linkId, progress: '', progressMs: 0 })
   }
 
   #forget(name: string): void {

@@ -93,9 +93,7 @@ export class Imports {
   }
 
   #meet(wanted: UploadToVolume): Meeting {
-    const meeting = this.#meetings.get(keyOf(wanted)) ?? new Meeting()
-    this.#meetings.set(keyOf(wanted), meeting)
-    return meeting
+    return this.#meetings.getOrInsertComputed(keyOf(wanted), () => new Meeting())
   }
 
   async #readFolder({ files = emptyImportedFiles }: VolumeOrder): Promise<Source> {

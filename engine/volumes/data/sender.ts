@@ -142,8 +142,7 @@ export class Sender {
     const { id, name, epoch } = home
     const pool = (await pools.findSubvolume(store.folderOf(name)))?.pool
     if (pool === undefined) return
-    const room = this.#rooms.get(id) ?? new RoomWatch()
-    this.#rooms.set(id, room)
+    const room = this.#rooms.getOrInsertComputed(id, () => new RoomWatch())
     const space = await readRoom(host, pool)
     const nowMs = performance.now()
     const shortage = room.judge(space, nowMs)

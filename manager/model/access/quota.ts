@@ -32,9 +32,7 @@ export function newUsageMeter(view: View): (scope: Scope) => Quota {
   const known = new Map<string, Quota>()
   return (scope) => {
     const key = JSON.stringify([scope.stacks, [...scope.labels]])
-    const usage = known.get(key) ?? measureUsage(view, listServices(view, scope))
-    known.set(key, usage)
-    return usage
+    return known.getOrInsertComputed(key, () => measureUsage(view, listServices(view, scope)))
   }
 }
 

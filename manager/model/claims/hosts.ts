@@ -68,11 +68,10 @@ export function newFormerHostClaims(view: View): HostClaims {
 /** Keeping the spec lets `listRoutes` parse each stored route only once. */
 export function listRememberedRoutes(view: View, stored: readonly StackRoute[]): readonly Route[] {
   return stored.flatMap((route) => {
-    const spec = specs.get(route) ?? {
+    const spec = specs.getOrInsertComputed(route, () => ({
       ...emptyServiceSpec,
       annotations: { name: '', labels: newRememberedLabels([route.text]) },
-    }
-    specs.set(route, spec)
+    }))
     return listRoutes(view, spec)
   })
 }

@@ -117,8 +117,9 @@ function newLookup<T>(
   return (wanted) => {
     const key = portKey(wanted)
     return [...(wanted.publishedPort > 0 ? listHolders(key) : [])].flatMap((holder) => {
-      const ports = grouped.get(identify(holder)) ?? Map.groupBy(listOwn(holder), portKey)
-      grouped.set(identify(holder), ports)
+      const ports = grouped.getOrInsertComputed(identify(holder), () =>
+        Map.groupBy(listOwn(holder), portKey),
+      )
       return (ports.get(key) ?? []).map((port) => [holder, port] as const)
     })
   }

@@ -29,16 +29,14 @@ export function newPrefixClaims(
 ): (name: string, longerThan?: number) => readonly PrefixClaim[] {
   const known = new Map<string, readonly PrefixClaim[]>()
   const listClaims = (key: string): readonly PrefixClaim[] => {
-    const claims =
-      known.get(key) ??
+    return known.getOrInsertComputed(key, () =>
       [
         ...new Set([
           ...[...view.services.by('stack', key)].flatMap((each) => findStackName(each) ?? []),
           ...[...view.stackSettings.by('name', key)].map(({ stack }) => stack),
         ]),
-      ].map((stack) => ({ stack, owner: getStackOwner(view, stack) }))
-    known.set(key, claims)
-    return claims
+      ].map((stack) => ({ stack, owner: getStackOwner(view, stack) })),
+    )
   }
   return (name, longerThan = 0) => {
     const [fixed = '', template] = nameKey(name).split('{{', 2)

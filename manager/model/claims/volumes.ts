@@ -38,8 +38,7 @@ export function newVolumeClaims(view: View): (name: string) => readonly VolumeCl
         .filter(({ spec }) => spec?.task?.container?.mounts.some(({ source }) => source === name))
         .map(({ kind, owner }) => ({ kind, owner, isExternal: false }))
     const mounted = [...list(volumeKey(name)), ...templated].flatMap(({ kind, spec, owner }) => {
-      const own = names.get(spec) ?? listVolumeNames(spec)
-      names.set(spec, own)
+      const own = names.getOrInsertComputed(spec, () => listVolumeNames(spec))
       const isExternal = own.get(name)
       return isExternal === undefined ? [] : [{ kind, owner, isExternal }]
     })

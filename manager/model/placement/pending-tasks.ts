@@ -53,8 +53,7 @@ export class PendingTasks {
     const { status } = task
     if (status?.state !== 'pending' || !hasReason(status, 'no-node')) return task
     const key = `${task.serviceId} ${task.specVersion} ${task.nodeId} ${status.error}`
-    const known = this.#known.get(key) ?? this.#describe(task, status)
-    this.#known.set(key, known)
+    const known = this.#known.getOrInsertComputed(key, () => this.#describe(task, status))
     return { ...task, status: { ...status, ...known } }
   }
 
@@ -87,9 +86,9 @@ export class PendingTasks {
   }
 
   #reservationsOn(nodeId: string): readonly Reservation[] {
-    const known = this.#reservations.get(nodeId) ?? listReservations(this.#view, nodeId)
-    this.#reservations.set(nodeId, known)
-    return known
+    return this.#reservations.getOrInsertComputed(nodeId, () =>
+      listReservations(this.#view, nodeId),
+    )
   }
 
   /**

@@ -71,7 +71,5 @@ export function hasPreviewLogin(view: View, service: Service): boolean {
 }
 
 function listPreviewLogins(spec: RoutingSpec): readonly RouteLogin[] {
-  const logins = previewLogins.get(spec) ?? parsePreviewLogin(spec.previewLogin)
-  previewLogins.set(spec, logins)
-  return logins
+  return previewLogins.getOrInsertComputed(spec, () => parsePreviewLogin(spec.previewLogin))
 }

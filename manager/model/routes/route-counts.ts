@@ -35,8 +35,7 @@ export function listCheckedCounts(view: View, usage: RouteUsage): readonly Check
   let left = REQUESTS_MAX
   for (const count of usage.counts.slice(0, COUNTS_MAX)) {
     const { serviceId, route } = count
-    const routes = keys.get(serviceId) ?? listRouteKeys(view, serviceId)
-    keys.set(serviceId, routes)
+    const routes = keys.getOrInsertComputed(serviceId, () => listRouteKeys(view, serviceId))
     const task = view.tasks.get(count.taskId)
     const requests = Math.min(count.requests, left)
     if (requests === 0 || !routes.has(route) || (task && task.serviceId !== serviceId)) continue

@@ -87,12 +87,10 @@ export class Survey {
       return [spec?.driver, [...(spec?.options ?? [])], mtu, keyGeneration]
     })
     const key = JSON.stringify([constraints, platforms, networks, listVolumePlugins(task.spec)])
-    const known = this.#eligible.get(key)
-    if (known !== undefined) return known
-    this.spend(this.readyNodes.length * (1 + networks.length))
-    const nodes = this.readyNodes.filter((node) => isEligible(this.view, node, task))
-    this.#eligible.set(key, nodes)
-    return nodes
+    return this.#eligible.getOrInsertComputed(key, () => {
+      this.spend(this.readyNodes.length * (1 + networks.length))
+      return this.readyNodes.filter((node) => isEligible(this.view, node, task))
+    })
   }
 
   /** Returns the services that the caller reaches by an alias, such as a `container_name`. */
@@ -115,10 +113,9 @@ export class Survey {
   }
 
   listHeld(nodeId: string): readonly Task[] {
-    const tasks =
-      this.#held.get(nodeId) ?? [...this.view.tasks.by('node', nodeId)].filter(isHolding)
-    this.#held.set(nodeId, tasks)
-    return tasks
+    return this.#held.getOrInsertComputed(nodeId, () =>
+      [...this.view.tasks.by('node', nodeId)].filter(isHolding),
+    )
   }
 
   fits(task: Task, node: Node, coming: readonly Task[] = []): boolean {

@@ -241,10 +241,10 @@ const listed = new WeakMap<NodeDescription, ReadonlyMap<string, NodeVolume>>()
 /** Returns the node's own volume of this name, if the node has reported one. */
 export function findNodeVolume({ description }: Node, name: string): NodeVolume | undefined {
   if (description?.volumeSupport === undefined) return undefined
-  const volumes =
-    listed.get(description) ??
-    new Map(description.volumeSupport.volumes.map((volume) => [volume.name, volume]))
-  listed.set(description, volumes)
+  const volumes = listed.getOrInsertComputed(
+    description,
+    () => new Map(description.volumeSupport.volumes.map((volume) => [volume.name, volume])),
+  )
   return volumes.get(name)
 }
 

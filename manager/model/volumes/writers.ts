@@ -76,9 +76,7 @@ export class Writers {
       const hasOptions = listMounts(task, name).some(({ volumeOptions }) => volumeOptions.size > 0)
       const others = hasOptions ? searchServices(view, name).map((each) => mounterOf(each, 1)) : []
       const findOfUsers = (volume: SwarmVolume): string => {
-        const database = this.#databases.get(name) ?? findUsersDatabase(view, volume)
-        this.#databases.set(name, database)
-        return database
+        return this.#databases.getOrInsertComputed(name, () => findUsersDatabase(view, volume))
       }
       this.#limits.set(key, findWriterLimit(view, name, [task, ...others], undefined, findOfUsers))
     }
@@ -86,9 +84,9 @@ export class Writers {
   }
 
   #getContest(name: string): Contest {
-    const contest = this.#contests.get(name) ?? newContest(this.#view, name, this.#placed)
-    this.#contests.set(name, contest)
-    return contest
+    return this.#contests.getOrInsertComputed(name, () =>
+      newContest(this.#view, name, this.#placed),
+    )
   }
 }
 

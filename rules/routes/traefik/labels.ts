@@ -116,9 +116,11 @@ export function parseParts(labels: ReadonlyMap<string, string>): readonly Part[]
       const id = `${protocol}.${kind}.${name}`
       // A reference must match the name's case. In any other case, it means another service's part.
       const spelled = key.split('.')[3] ?? name
-      const part = parts.get(id) ?? new Part(protocol === 'tcp' ? 'tcp' : 'http', kind, spelled)
+      const part = parts.getOrInsertComputed(
+        id,
+        () => new Part(protocol === 'tcp' ? 'tcp' : 'http', kind, spelled),
+      )
       part.add(option, key, value)
-      parts.set(id, part)
     } else withErrorContext(describe(key), () => checkGeneralLabel(lowerKey, value))
   }
   return [...parts.values()]

@@ -154,9 +154,8 @@ export function listOptions(
     options.push(...added)
     // A response passes the middlewares backwards, so the first one decides a header.
     for (const [name, value] of effect.responseHeaders) {
-      const first = responseHeaders.get(name) ?? value
+      const first = responseHeaders.getOrInsert(name, value)
       if (first !== value) options.push(`response-header=${name}:${first}`)
-      responseHeaders.set(name, first)
     }
   }
   return options
