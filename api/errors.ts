@@ -6,7 +6,7 @@
 
 import type { IncomingMessage } from 'node:http'
 import { findReason, findSubject } from '../lib/docker/refusals.ts'
-import { type Code, isCode, SwarmError } from '../lib/errors.ts'
+import { type Code, SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { OWN_PATH, type Refusal } from '../rules/api/operation.ts'
 
@@ -69,16 +69,6 @@ function translate({ statusCode, message }: FrameworkError): HttpError {
   return statusCode === 415
     ? { status: 400, message: "malformed Content-Type header: must be 'application/json'" }
     : { status: statusCode, message }
-}
-
-/** A `catch` handler that ignores SwarmError `not-found`, and rethrows all other errors. */
-export function ignoreNotFound(error: unknown): undefined {
-  if (!isCode(error, 'not-found')) throw error
-}
-
-/** A `catch` handler that ignores every SwarmError, and rethrows all other errors. */
-export function ignoreRefusal(error: unknown): undefined {
-  if (!(error instanceof SwarmError)) throw error
 }
 
 /** Formats a refusal. Docker's clients get only the message, as they do from Docker. */

@@ -77,3 +77,13 @@ export function withErrorContext<T>(what: string, work: () => T): T {
     throw new SwarmError(cause.code, `${what}: ${cause.message}`, { cause })
   }
 }
+
+/** A `catch` handler that ignores SwarmError `not-found`, and rethrows all other errors. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isCode(error, 'not-found')) throw error
+}
+
+/** A `catch` handler that ignores every SwarmError, and rethrows all other errors. */
+export function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof SwarmError)) throw error
+}

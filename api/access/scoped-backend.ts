@@ -16,16 +16,14 @@ import {
   may,
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listVolumeGrants } from '../../manager/model/access/grants.ts'
+import { asOwner } from '../../manager/model/following/owner.ts'
 import { getPasswordData } from '../../manager/model/logins/rights.ts'
 import { checkBackupListing } from '../../manager/requests/restricted-volumes.ts'
 import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped-view.ts'
-import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
 import { foreseeRefusal } from '../stacks/foreseen-refusal.ts'
 import { newPlanContext } from '../stacks/plan-context.ts'
 import { foreseeData } from '../stacks/preview-data.ts'
-
-type Body = Parameters<Backend['write']>[0]
 
 /** The kinds of requests that can add an entry to the history of a service or stack, now or later. */
 const AUTHORED = /^(?:service|stack|branch|secret|config)/
@@ -33,13 +31,8 @@ const AUTHORED = /^(?:service|stack|branch|secret|config)/
 /** Returns the backend for an administrator with a token, whom histories name as the author. */
 export function signBackend(backend: Backend, caller: ApiCaller): Backend {
   return override(backend, {
-    write: (body) => backend.write(AUTHORED.test(body.kind) ? withIdentity(caller, body) : body),
+    write: (body) => backend.write(AUTHORED.test(body.kind) ? asOwner(caller, body) : body),
   })
-}
-
-function withIdentity({ tokenId, narrowedTo }: ApiCaller, body: Body): Body {
-  const request = { caller: emptyCaller, body }
-  return { kind: 'restricted', restricted: { identity: { tokenId, narrowedTo }, request } }
 }
 
 /**
@@ -53,7 +46,7 @@ export function scopeBackend(
 ): Backend {
   return override(backend, {
     read: async (consistency) => scopeView(await backend.read(consistency), caller),
-    write: (body) => backend.write(withIdentity(caller, body)),
+    write: (body) => backend.write(asOwner(caller, body)),
     foreseeRefusal: async (body, wallMs) => {
       const view = await backend.read('stale')
       const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }

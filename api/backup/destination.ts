@@ -4,7 +4,7 @@ import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { findNightlyBackup, getProduction } from '../../manager/model/production.ts'
 import { getBackupAccess } from '../../manager/model/volumes/backups.ts'
 import { planProduction, trimPlace } from '../../manager/requests/production/plan.ts'
-import { Draft } from '../../manager/store/draft.ts'
+import { viewAfter } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ProductionUpdate } from '../../proto/gen/production.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
@@ -60,10 +60,10 @@ export async function probeProduction(
   view: View,
   request: ProductionUpdate,
 ): Promise<void> {
-  const draft = new Draft(view)
-  draft.apply(planProduction(view, request, newPlanContext(view, api.wallMs())).changes)
-  const production = getProduction(draft.view)
+  const { changes } = planProduction(view, request, newPlanContext(view, api.wallMs()))
+  const after = viewAfter(view, changes)
+  const production = getProduction(after)
   const destination = findNightlyBackup(production, 'swarm')?.destination
   if (destination === undefined) return
-  await probePlace(api, production.backupTo, getBackupAccess(draft.view, destination).credentials)
+  await probePlace(api, production.backupTo, getBackupAccess(after, destination).credentials)
 }

@@ -9,9 +9,9 @@
  */
 
 import type { ImageDetails, NodeImage } from '../../engine/runtime/node-image.ts'
+import { ignoreRefusal } from '../../lib/errors.ts'
 import { listTaskAddresses } from '../../manager/model/networks.ts'
 import type { Network, Task } from '../../proto/gen/objects.ts'
-import { ignoreRefusal } from '../errors.ts'
 import type { Api } from '../route.ts'
 import type { ContainerFacts, ContainerNetwork } from '../shape/container.ts'
 

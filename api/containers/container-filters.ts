@@ -7,6 +7,7 @@ import { refusal, SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX, PORT_RANGE } from '../../lib/port.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import { fullNameOf } from '../../rules/stack/map-build.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import {
   checkValues,
@@ -112,7 +113,7 @@ function isFromImage(
   if (image === value) return true
   try {
     const { digest: _, ...named } = parseReference(image)
-    if (image !== '' && formatReference({ ...named, digest: undefined }) === fullName(value))
+    if (image !== '' && formatReference({ ...named, digest: undefined }) === fullNameOf(value))
       return true
     return imageId !== '' && getNodeImage(images, value).id === imageId
   } catch (error) {
@@ -121,10 +122,6 @@ function isFromImage(
     if (error instanceof SwarmError) return false
     throw error
   }
-}
-
-function fullName(value: string): string {
-  return formatReference(parseReference(value))
 }
 
 function hasExitedWith(task: Task, exitCode: string): boolean {

@@ -4,12 +4,11 @@
  */
 
 import { isPredefinedNetwork } from '../../lib/docker/predefined-networks.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import { isNodeAllocated } from '../../manager/model/networks.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
-import { ignoreNotFound } from '../errors.ts'
 import type { Api } from '../route.ts'
 import { NO_ENDPOINT } from '../shape/standalone/standalone-request.ts'
 import { type NetworkReference, newEndpoint } from '../shape/standalone/standalone-spec.ts'

@@ -18,6 +18,7 @@ import type { TableName, View } from '../../manager/store/view.ts'
 import type { StoreEvent } from '../../manager/store/watch.ts'
 import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { listBackupEvents } from './backup-events.ts'
 import { listBranchEvents } from './branch-events.ts'
 import { listDestinationEvents } from './destination-events.ts'
@@ -53,7 +54,7 @@ type EventDescriptor<T> = {
 
 const SERVICES: EventDescriptor<Service> = {
   type: 'service',
-  name: specName,
+  name: nameOf,
   facts: (service) => {
     const { spec, updateStatus, autoscaling } = service
     const followed = findFollowed(service)
@@ -72,7 +73,7 @@ const SERVICES: EventDescriptor<Service> = {
 
 const NODES: EventDescriptor<Node> = {
   type: 'node',
-  name: (node) => specName(node) || (node.description?.hostname ?? ''),
+  name: (node) => nameOf(node) || (node.description?.hostname ?? ''),
   facts: ({ spec, status }) => ({
     role: spec?.role ?? 'worker',
     availability: spec?.availability ?? 'active',
@@ -80,9 +81,9 @@ const NODES: EventDescriptor<Node> = {
   }),
 }
 
-const SECRETS: EventDescriptor<Secret> = { type: 'secret', name: specName, facts: () => ({}) }
+const SECRETS: EventDescriptor<Secret> = { type: 'secret', name: nameOf, facts: () => ({}) }
 const CONFIGS: EventDescriptor<Config> = { ...SECRETS, type: 'config' }
-const NETWORKS: EventDescriptor<Network> = { type: 'network', name: specName, facts: () => ({}) }
+const NETWORKS: EventDescriptor<Network> = { type: 'network', name: nameOf, facts: () => ({}) }
 
 export class EventTranslator {
   readonly #tasks = new TaskEventBuilder()
@@ -208,9 +209,5 @@ function toEvent<T extends HasSpec>(
 }
 
 function keyOf(type: SwarmEvent['type'], object: HasSpec | undefined): string {
-  return `${type}/${nameKey(object === undefined ? '' : specName(object))}`
-}
-
-function specName({ spec }: HasSpec): string {
-  return spec?.annotations?.name ?? ''
+  return `${type}/${nameKey(object === undefined ? '' : nameOf(object))}`
 }

@@ -3,6 +3,7 @@
  * only the logins that its caller may use. A worker cannot read any, and uses only the client's.
  */
 import { joinRegistryAuths, parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
+import { ignoreRefusal } from '../../lib/errors.ts'
 import {
   findRegistry,
   findRegistryAuth,
@@ -13,7 +14,6 @@ import {
 import type { View } from '../../manager/store/view.ts'
 import type { RegistryLogin } from '../../proto/gen/logins.ts'
 import type { Backend } from '../backend.ts'
-import { ignoreRefusal } from '../errors.ts'
 
 /**
  * Returns the credentials for resolving a service's image. Docker's clients do not say which stack

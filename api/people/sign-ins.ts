@@ -9,7 +9,7 @@
 import { randomBytes } from 'node:crypto'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
+import { ignoreRefusal, isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { type ApiCaller, getCaller, isExpired } from '../../manager/model/access/access.ts'
 import {
   describePerson,
@@ -26,7 +26,6 @@ import type { SignInJson } from '../../rules/api/sign-in.ts'
 import { RenewedPasses } from '../access/passes.ts'
 import type { Backend } from '../backend.ts'
 import { SESSION_LIFE_MS } from '../dashboard/browser-sessions.ts'
-import { ignoreRefusal } from '../errors.ts'
 import {
   formatPersonPass,
   formatRenewal,

@@ -23,6 +23,7 @@ import { findSiteOverlaps, formatSiteOverlaps } from '../../manager/model/site-o
 import type { View } from '../../manager/store/view.ts'
 import { emptyNetwork, type Network, type Task } from '../../proto/gen/objects.ts'
 import { emptyNetworkSpec, type NetworkSpec } from '../../proto/gen/specs.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import {
   checkDrivers,
   findIpamPlugin,
@@ -370,10 +371,6 @@ function isConfigOnly({ id, spec }: Network): boolean {
   return spec?.driver === CONFIG_DRIVER && !isPredefinedNetwork(id)
 }
 
-function nameOf({ spec }: Network): string {
-  return spec?.annotations?.name ?? ''
-}
-
 function scopeOf(network: Network): 'local' | 'swarm' {
   return isPredefinedNetwork(network.id) || isConfigOnly(network) || isNodeLocal(network)
     ? 'local'
@@ -477,7 +474,7 @@ function detailsOf(view: View, network: Network): JsonObject {
         }
       }),
     }
-    return [[service.spec?.annotations?.name ?? '', details] as const]
+    return [[nameOf(service), details] as const]
   })
   return { Services: Object.fromEntries(services), Peers: peersOf(view, tasks) }
 }

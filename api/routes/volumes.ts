@@ -6,7 +6,7 @@
  */
 
 import { randomBytes } from 'node:crypto'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ignoreRefusal, isCode, SwarmError } from '../../lib/errors.ts'
 import type { Extensions } from '../../rules/docker/extensions.ts'
 import {
   ANONYMOUS_LABEL,
@@ -15,7 +15,6 @@ import {
   type VolumeRequest,
 } from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
-import { ignoreRefusal } from '../errors.ts'
 import {
   findFlag,
   getFilters,

@@ -15,6 +15,7 @@ import { mounterOf } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
+import { nameOf } from '../../proto/object-name.ts'
 
 /** `view` is the state after the request. */
 export function listMountWarnings(
@@ -98,8 +99,4 @@ function clean(path: string): string {
 
 function mountsOf({ spec }: Service): readonly Mount[] {
   return spec?.task?.container?.mounts ?? []
-}
-
-function nameOf({ spec }: Service): string {
-  return spec?.annotations?.name ?? ''
 }

@@ -9,7 +9,7 @@ import { lacksMirror } from '../../manager/model/volumes/protection.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
 import { findMirrorObstacle } from '../../manager/model/volumes/targets.ts'
 import { planProduction } from '../../manager/requests/production/plan.ts'
-import { Draft } from '../../manager/store/draft.ts'
+import { viewAfter } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ProductionUpdate } from '../../proto/gen/production.ts'
 import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
@@ -35,9 +35,7 @@ export function describeProduction(
   wallMs: number,
 ): ProductionPlanJson {
   const { changes, schedule } = planProduction(view, request, newPlanContext(view, wallMs))
-  const draft = new Draft(view)
-  draft.apply(changes)
-  const later = forecaster.forecastVolumes(draft.view, [...view.services.list()])
+  const later = forecaster.forecastVolumes(viewAfter(view, changes), [...view.services.list()])
   const volumes = [...later.volumes.list()].toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const parts = [
     describeMirrors(view, later),

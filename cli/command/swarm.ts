@@ -20,7 +20,14 @@ import {
 import { extensionsOf } from '../../rules/docker/extensions.ts'
 import { PRODUCTION_FLAGS, PRODUCTION_NAMES } from '../backup/production-flags.ts'
 import { type Client, retryOnConflict } from '../client.ts'
-import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
+import {
+  type CommandSpec,
+  type FlagSpec,
+  type Flags,
+  nameOfFlag,
+  readFlag,
+  type World,
+} from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
 import { inGroups } from '../help-groups.ts'
 import { Prompt } from '../prompt.ts'
@@ -433,15 +440,15 @@ export function addressBody(flags: Flags): Readonly<Record<string, string>> {
 function withSettings(spec: JsonObject, flags: Flags): JsonObject {
   const given = {
     Orchestration: {
-      TaskHistoryRetentionLimit: readNumberFlag(flags, 'task-history-limit', parseInteger),
+      TaskHistoryRetentionLimit: readFlag(flags, 'task-history-limit', parseInteger),
     },
     Raft: {
-      SnapshotInterval: readNumberFlag(flags, 'snapshot-interval', parseCount),
-      KeepOldSnapshots: readNumberFlag(flags, 'max-snapshots', parseCount),
+      SnapshotInterval: readFlag(flags, 'snapshot-interval', parseCount),
+      KeepOldSnapshots: readFlag(flags, 'max-snapshots', parseCount),
     },
-    Dispatcher: { HeartbeatPeriod: readNumberFlag(flags, 'dispatcher-heartbeat', parseDuration) },
+    Dispatcher: { HeartbeatPeriod: readFlag(flags, 'dispatcher-heartbeat', parseDuration) },
     CAConfig: {
-      NodeCertExpiry: readNumberFlag(flags, 'cert-expiry', parseDuration),
+      NodeCertExpiry: readFlag(flags, 'cert-expiry', parseDuration),
       ExternalCAs: readExternalCas(flags),
     },
     EncryptionConfig: {
@@ -461,15 +468,6 @@ function withSettings(spec: JsonObject, flags: Flags): JsonObject {
   })
   const settings = compact({ ...spec, ...Object.fromEntries(sections), ...own })
   return objectAt(applyLogDriver(settings, flags, 'TaskDefaults'))
-}
-
-function readNumberFlag(
-  flags: Flags,
-  name: string,
-  parse: (text: string, flag: string) => number,
-): number | undefined {
-  const text = flags.text(name)
-  return text === undefined ? undefined : parse(text, name)
 }
 
 function parseRole(text: string): Role {

@@ -12,6 +12,7 @@ import type { World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
 import { type Context, findContext, saveContext, useContext } from '../context/store.ts'
 import { formatSshAddress } from '../ssh/address.ts'
+import { isReachable } from '../upgrade/plan.ts'
 import type { Login } from './login.ts'
 import { forAll, type Host, type NewHost } from './prepare.ts'
 import type { Progress } from './progress.ts'
@@ -124,8 +125,4 @@ function remember(login: Login, node: Json, { world, progress, context }: Job): 
   const rival = findSetting({ host: undefined, context: undefined }, world.env)?.source
   const use = rival === undefined ? 'now use' : `use once you unset ${rival}`
   progress.say(login.name, `is saved in the context "${context.name}", which commands ${use}`)
-}
-
-function isReachable(node: Json): boolean {
-  return textAt(node, 'ManagerStatus', 'Reachability') === 'reachable'
 }

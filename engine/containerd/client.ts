@@ -113,11 +113,6 @@ export function inNamespace(call: ContainerdCall = {}): CallOptions {
   }
 }
 
-/** Returns undefined if the error means that an object does not exist. Throws any other error. */
-export function ignoreNotFound(error: unknown): undefined {
-  if (!isCode(error, 'not-found')) throw error
-}
-
 /** Returns undefined if the error means that an object already exists. Throws any other error. */
 export function ignoreExisting(error: unknown): undefined {
   if (!isCode(error, 'already-exists')) throw error

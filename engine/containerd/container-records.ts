@@ -1,9 +1,9 @@
 /** Reads and updates the records that containerd keeps of containers. */
 
-import { SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { type Container, emptyContainer } from '../../proto/gen/containerd/containers.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
+import { type ContainerdClient, inNamespace } from './client.ts'
 import { decodeSpec, type OciSpec } from './spec/oci.ts'
 
 /**

@@ -7,11 +7,11 @@
 import { randomUUID } from 'node:crypto'
 import { lstat, mkdir, open, rmdir } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { followPath } from '../files/open-in-root.ts'
 import type { Host } from '../runtime/host.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from './client.ts'
+import { type ContainerdClient, inNamespace } from './client.ts'
 import type { LimitedRoots } from './size-limited-roots.ts'
 import { UPPER } from './size-limited-roots.ts'
 import {

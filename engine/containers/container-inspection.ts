@@ -9,7 +9,7 @@ import { constants, existsSync, readFileSync, readlinkSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import type {
   ContainerUsage,
   FileChange,
@@ -17,7 +17,7 @@ import type {
   ProcessTable,
 } from '../../proto/gen/container-streams.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
+import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { getRecord, specOf } from '../containerd/container-records.ts'
 import { EXIT_LABEL } from '../containerd/labels.ts'
 import type { Rootfs } from '../containerd/rootfs.ts'

@@ -8,7 +8,7 @@ import { randomUUID } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ignoreRefusal, isCode, SwarmError } from '../../lib/errors.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { getRecord, specOf } from '../containerd/container-records.ts'
@@ -146,18 +146,18 @@ class ExecSession implements Session {
     pipes.closeInput()
     // The containerd shim also holds the command's stdin open. It must close its end too, or the
     // command never sees EOF.
-    await client.tasks.closeIO({ ...names, stdin: true }, inNamespace()).catch(ignoreEnded)
+    await client.tasks.closeIO({ ...names, stdin: true }, inNamespace()).catch(ignoreRefusal)
   }
 
   async resize(size: TerminalSize): Promise<void> {
     const { client, names } = this.#options
-    await client.tasks.resizePty({ ...names, ...size }, inNamespace()).catch(ignoreEnded)
+    await client.tasks.resizePty({ ...names, ...size }, inNamespace()).catch(ignoreRefusal)
   }
 
   async signal(number: number): Promise<void> {
     const { client, names } = this.#options
     const request = { ...names, signal: number, all: false }
-    await client.tasks.kill(request, inNamespace()).catch(ignoreEnded)
+    await client.tasks.kill(request, inNamespace()).catch(ignoreRefusal)
   }
 
   waitForExit(): Promise<number> {
@@ -228,12 +228,4 @@ function translate(error: unknown): unknown {
   const isMissing = /executable file not found|no such file or directory/i.test(message)
   const code = isMissing ? 'not-found' : 'permission-denied'
   return new SwarmError(code, message, { cause: error })
-}
-
-/**
- * Ignores any error from containerd. The usual cause is that the process has already exited, so its
- * stdio streams and terminal no longer exist.
- */
-function ignoreEnded(error: unknown): void {
-  if (!(error instanceof SwarmError)) throw error
 }

@@ -9,7 +9,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { TIMER_MS_MAX } from '../../lib/clock.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, isCode, SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
@@ -17,7 +17,7 @@ import type { Process } from '../../proto/gen/containerd/process.ts'
 import { decodeTaskExit, decodeTaskOom } from '../../proto/gen/containerd/task-events.ts'
 import type { Timestamp } from '../../proto/gen/google/protobuf/timestamp.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
+import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { findRecord, listRecords, setLabels } from '../containerd/container-records.ts'
 import { parseImageCheck } from '../containerd/image-check.ts'
 import {

@@ -6,9 +6,9 @@
  */
 import { randomUUID } from 'node:crypto'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, objectAt, parseJsonObject } from '../../lib/json/json.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
+import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { toReadOnly } from '../containerd/rootfs.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { CommitRequest } from '../runtime/node-image.ts'

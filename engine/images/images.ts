@@ -17,18 +17,13 @@ import {
   runsOn,
 } from '../../lib/docker/platform.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, isCode, SwarmError } from '../../lib/errors.ts'
 import { SingleFlight } from '../../lib/io/single-flight.ts'
 import type { Log } from '../../lib/log.ts'
 import { type Image as ContainerdImage, emptyImage } from '../../proto/gen/containerd/images.ts'
 import { emptyDescriptor } from '../../proto/gen/containerd/types.ts'
 import { newFacts } from '../../rules/reasons/codes.ts'
-import {
-  type ContainerdClient,
-  ignoreExisting,
-  ignoreNotFound,
-  inNamespace,
-} from '../containerd/client.ts'
+import { type ContainerdClient, ignoreExisting, inNamespace } from '../containerd/client.ts'
 import {
   AIRGAP_LABEL,
   BUILT_LABEL,

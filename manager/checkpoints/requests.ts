@@ -24,7 +24,6 @@ import {
 import { isProduction } from '../model/production.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
-import { findVolume } from '../model/volumes/homes.ts'
 import { getClusterEpoch, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
@@ -32,6 +31,7 @@ import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { abandonOperation } from '../volumes/operations.ts'
+import { getVolume } from '../volumes/requests.ts'
 import { storeVolume } from '../volumes/transitions.ts'
 import { planRestore } from './rewind-steps.ts'
 import { rollBack } from './rewinds.ts'
@@ -168,12 +168,6 @@ function findHindrance(volume: SwarmVolume, source: RewindSource): string | unde
 function refuseRewinding(volume: SwarmVolume): void {
   if (isRewinding(volume))
     refuse(`${describeRewinding(volume)}: wait, or run 'tsswarm volume cancel ${volume.name}'`)
-}
-
-function getVolume(view: View, name: string): SwarmVolume {
-  const volume = findVolume(view, name)
-  if (volume === undefined) throw new SwarmError('not-found', `volume ${name} has no home`)
-  return volume
 }
 
 function refuse(reason: string): never {

@@ -35,7 +35,7 @@ import { planUndo } from '../model/history/undo.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { handleSettingsChange } from '../requests/stack-settings/change.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from '../requests/stacks.ts'
-import { Draft } from '../store/draft.ts'
+import { viewAfter } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { newOutdated, withFailure } from './reports.ts'
@@ -50,9 +50,7 @@ export const deployStack: Handle<StackDeploy> = (view, request, context) => {
   const subject = limitText(request.commitSubject)
   const reason = `commit ${shortCommit(run.commit)}${subject && ` (${subject})`}`
   const handled = deployWithinLimits(view, request, { ...context, reason })
-  const draft = new Draft(view)
-  draft.apply(handled.changes)
-  const after = draft.view
+  const after = viewAfter(view, handled.changes)
   const changed = listStackServices(after, name).filter(
     ({ id, specVersion }) => view.services.get(id)?.specVersion !== specVersion,
   )

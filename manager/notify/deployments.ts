@@ -17,18 +17,13 @@ import {
 } from '../../proto/gen/notify.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { Verification } from '../../proto/gen/verification.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { isDeployed } from '../model/history/changes.ts'
 import { judgeService } from '../model/history/result.ts'
 import { findLastVerification, hasEnded } from '../model/history/verification.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import { isolate } from '../store/runner.ts'
-import {
-  describeFailures,
-  describeSubject,
-  type Failure,
-  listFailures,
-  nameOf,
-} from './failed-changes.ts'
+import { describeFailures, describeSubject, type Failure, listFailures } from './failed-changes.ts'
 import {
   abridge,
   type Findings,

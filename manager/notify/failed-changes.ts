@@ -6,6 +6,7 @@
 import { defined } from '../../lib/assert.ts'
 import type { Revision, Service } from '../../proto/gen/objects.ts'
 import type { Verification } from '../../proto/gen/verification.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { shortCommit } from '../../rules/git-settings.ts'
 import { findBranch } from '../model/following/branches.ts'
 import type { Moment } from '../model/history/result.ts'
@@ -115,8 +116,4 @@ export function describeSubject([first, ...others]: readonly Service[]): Pick<
   if (first && isJob(first) && !isScheduled(first) && others.length === 0)
     return { kind: 'job', stack, subject: `job ${name}` }
   return { kind: 'deployment', stack, subject: stack === '' ? `service ${name}` : `stack ${stack}` }
-}
-
-export function nameOf({ id, spec }: Service): string {
-  return spec?.annotations?.name ?? id
 }

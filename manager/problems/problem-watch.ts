@@ -59,9 +59,10 @@ export class ProblemWatch {
 
   /** Returns the problems that the caller may read. */
   listFor(caller: ApiCaller): readonly ListedProblem[] {
-    if (this.#facts === undefined) return []
+    const facts = this.#facts
+    if (facts === undefined) return []
     return this.#limited.getOrInsertComputed(caller, () =>
-      limitProblems(this.listed, caller, this.#facts),
+      limitProblems(this.listed, caller, facts),
     )
   }
 

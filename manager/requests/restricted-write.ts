@@ -13,6 +13,7 @@ import type { RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
 import type { LoginChange } from '../../proto/gen/logins.ts'
 import type { Cluster, Service, Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 import { isServerDriver } from '../../rules/log-driver.ts'
 import {
   type ApiCaller,
@@ -48,7 +49,7 @@ import { readSettings } from '../model/stack-settings/settings.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
 import { type Change, changedId } from '../store/change.ts'
-import { Draft } from '../store/draft.ts'
+import { viewAfter } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -131,9 +132,7 @@ export function handleRestricted(
     handle(seen, request, context),
   )
   const handled = { changes: changes.map((change) => withScopeLabels(caller, change)), reply }
-  const draft = new Draft(view)
-  draft.apply(handled.changes)
-  const write = { caller, before: view, after: draft.view, body, refusedIds }
+  const write = { caller, before: view, after: viewAfter(view, handled.changes), body, refusedIds }
   const check = (work: () => void): void =>
     body.kind === 'stackDeploy' ? refusals.attempt(work) : work()
   // A revision is outside of the scope if one of its services is, and that is listed already.
@@ -224,7 +223,7 @@ function checkLoginRequest(view: View, caller: ApiCaller, { body }: LoginChange)
   if (squatter !== undefined)
     throw newDenial(
       caller,
-      `may not store a login for stack ${stack}, because the token that created service ${nameOf(squatter.spec)} could use it: remove that service, or let an administrator log in`,
+      `may not store a login for stack ${stack}, because the token that created service ${nameOfSpec(squatter.spec)} could use it: remove that service, or let an administrator log in`,
     )
 }
 
@@ -267,16 +266,16 @@ function checkChange(write: CheckedWrite, change: Change): void {
       const is = after[change.table].get(id)?.spec
       // The store holds each version of a secret or config as a separate object. Even so, creating
       // a new version requires the permission to update the previous version.
-      const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
+      const was = before[change.table].get(id) ?? listVersions(before, kind, nameOfSpec(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
-      if (kind === 'secret') checkBackupSecret(before, caller, 'change', nameOf(was?.spec))
+      if (kind === 'secret') checkBackupSecret(before, caller, 'change', nameOfSpec(was?.spec))
       return
     }
     case 'networks': {
       const [was, is] = [before.networks.get(id)?.spec, after.networks.get(id)?.spec]
       checkObject(write, 'network', was, is)
       if (was === undefined)
-        checkGrants(caller, listNetworkGrants(is), `create network ${nameOf(is)}`)
+        checkGrants(caller, listNetworkGrants(is), `create network ${nameOfSpec(is)}`)
       return
     }
     case 'stacks':
@@ -367,7 +366,8 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
 function checkUse(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   // A route or a port would show the data, although the containers stay as they are.
   const data = findPreviewData(write.after, labelsOf(is).get(STACK_LABEL))
-  if (data) checkGrants(write.caller, [`data-from=${data.source}`], `deploy service ${nameOf(is)}`)
+  if (data)
+    checkGrants(write.caller, [`data-from=${data.source}`], `deploy service ${nameOfSpec(is)}`)
   checkDeclared(write.after, write.caller, was, is)
   checkWorkload(write, was, is)
 }
@@ -386,7 +386,7 @@ export function checkWorkload(write: Write, was: ServiceSpec | undefined, is: Se
   // caller's code would get the service's privileges. Other changes, such as scaling or restarting,
   // need no grants.
   if (was !== undefined && isSameWorkload(after, was, is)) return
-  checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOf(is)}`)
+  checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOfSpec(is)}`)
   for (const { name } of listReferences(is, 'secret'))
     checkBackupSecret(write.before, caller, 'use', name)
 }
@@ -415,7 +415,7 @@ function checkCredentials({ caller, before, body }: Write, changes: readonly Cha
     if (listCopies(before, registry).some((copy) => copy.registryAuth === registryAuth)) continue
     throw newDenial(
       caller,
-      `may not send the stored credentials of service ${nameOf(spec)} to registry ${registry}: log in to it and add --with-registry-auth, or create the service again`,
+      `may not send the stored credentials of service ${nameOfSpec(spec)} to registry ${registry}: log in to it and add --with-registry-auth, or create the service again`,
     )
   }
 }
@@ -447,7 +447,7 @@ function checkObject(
   if (is !== undefined && !isInScope(caller, labelsOf(is)))
     throw newDenial(
       caller,
-      `may not ${verb} ${kind} ${nameOf(is)}: it needs ${formatScope(caller)}`,
+      `may not ${verb} ${kind} ${nameOfSpec(is)}: it needs ${formatScope(caller)}`,
     )
   const stack = labelsOf(is).get(STACK_LABEL)
   if (stack !== undefined && stack !== labelsOf(was).get(STACK_LABEL))
@@ -489,7 +489,7 @@ function checkNamed(view: View, caller: ApiCaller, body: Body): void {
     checkMay(caller, `${kind}:update`)
     if (!isInScope(caller, labelsOf(stored)))
       throw newDenial(caller, `may not update ${kind} ${name}: it needs ${formatScope(caller)}`)
-    if (kind === 'secret') checkBackupSecret(view, caller, 'change', nameOf(stored))
+    if (kind === 'secret') checkBackupSecret(view, caller, 'change', nameOfSpec(stored))
   }
   if (body.kind === 'secretUpdate')
     check('secret', body.secretUpdate.id, view.secrets.get(body.secretUpdate.id)?.spec)
@@ -498,14 +498,10 @@ function checkNamed(view: View, caller: ApiCaller, body: Body): void {
   if (body.kind !== 'stackDeploy') return
   const { request } = toPreviewRequest(view, body.stackDeploy)
   for (const kind of ['secret', 'config'] as const)
-    for (const name of request[REFERENCE_TABLES[kind]].map(nameOf))
+    for (const name of request[REFERENCE_TABLES[kind]].map(nameOfSpec))
       for (const { spec } of listVersions(view, kind, name).slice(-1)) check(kind, name, spec)
-  for (const name of request.networks.map(nameOf))
+  for (const name of request.networks.map(nameOfSpec))
     for (const { spec } of view.networks.by('name', nameKey(name)))
-      if (!isInScope(caller, labelsOf(spec)) && !hasGrant(caller, `network=${nameOf(spec)}`))
+      if (!isInScope(caller, labelsOf(spec)) && !hasGrant(caller, `network=${nameOfSpec(spec)}`))
         check('network', name, spec)
-}
-
-function nameOf(spec: Annotated | undefined): string {
-  return spec?.annotations?.name ?? ''
 }

@@ -27,6 +27,7 @@ import {
   type SecretSpec,
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { newMessage } from '../../rules/reasons/codes.ts'
 import { checkVolumeOwners } from '../model/access/ownership.ts'
@@ -54,7 +55,7 @@ import {
 import { startOf, statusOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
-import { Draft } from '../store/draft.ts'
+import { Draft, viewAfter } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -75,10 +76,9 @@ import { checkBackupSecrets, keepProtection, withoutUnmounted } from './validate
  */
 export const handleServiceCreate: Handle<ServiceCreate> = (view, request, context) => {
   const created = createService(view, request, context)
-  const draft = new Draft(view)
-  draft.apply(created.changes)
-  checkNoCycle(draft.view, listChanged(created.changes))
-  checkRoutes(view, draft.view, listChanged(created.changes))
+  const after = viewAfter(view, created.changes)
+  checkNoCycle(after, listChanged(created.changes))
+  checkRoutes(view, after, listChanged(created.changes))
   return created
 }
 
@@ -91,7 +91,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   checkVolumeOwners(view, undefined, named)
   const spec = checkAgainst(view, keepProtection(view, undefined, named), '')
   readCanaryLabel(view, spec)
-  const name = nameOf(spec)
+  const name = nameOfSpec(spec)
   if (isTaken(name))
     throw new SwarmError(
       'already-exists',
@@ -176,7 +176,7 @@ export function changeSpec(
   checkServiceSpec(given)
   checkVolumeOwners(view, service.spec, given)
   const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
-  if (nameOf(asked) !== nameOf(before))
+  if (nameOfSpec(asked) !== nameOfSpec(before))
     throw new SwarmError('unimplemented', 'renaming services is not supported')
   checkScheduleKept(before, asked)
   if (asked.mode?.kind !== before.mode?.kind)
@@ -388,8 +388,4 @@ function findRegistryAuth(service: Service, from: number): string {
 
 function withName(spec: ServiceSpec, name: string): ServiceSpec {
   return { ...spec, annotations: { ...(spec.annotations ?? emptyAnnotations), name } }
-}
-
-function nameOf(spec: ServiceSpec): string {
-  return spec.annotations?.name ?? ''
 }

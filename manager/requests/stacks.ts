@@ -24,6 +24,7 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import type { StackSettings } from '../../proto/gen/stack-settings.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 import { TASKS_MAX } from '../../rules/autoscale.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
@@ -49,7 +50,7 @@ import { listMissingVolumes } from '../model/volumes/external.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { checkSwaps } from '../model/volumes/swaps.ts'
 import { type Change, mergeChanges } from '../store/change.ts'
-import { Draft } from '../store/draft.ts'
+import { Draft, viewAfter } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -114,11 +115,13 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   const lacksVolumes = listMissingVolumes(view, specs).length > 1
   if (lacksVolumes) faults.refusals.attempt(() => checkExternalVolumes(view, ...specs))
   const outcomes = request.networks.flatMap((spec) =>
-    faults.attemptObject('network', nameOf(spec), () => deployNetwork(draft, spec, context)),
+    faults.attemptObject('network', nameOfSpec(spec), () => deployNetwork(draft, spec, context)),
   )
   const files = (['secret', 'config'] as const).flatMap((kind) =>
     request[TABLES[kind]].flatMap((spec) =>
-      faults.attemptObject(kind, nameOf(spec), () => deployFile(draft, { kind, spec }, context)),
+      faults.attemptObject(kind, nameOfSpec(spec), () =>
+        deployFile(draft, { kind, spec }, context),
+      ),
     ),
   )
   outcomes.push(...files.map(({ outcome }) => outcome))
@@ -172,8 +175,8 @@ function deploySettings(
 function keepScales(view: View, { services, keepsScale }: StackDeploy): readonly ServiceSpec[] {
   const names = new Set(keepsScale)
   return services.map((spec) => {
-    const [known] = view.services.by('name', nameKey(nameOf(spec)))
-    return names.has(nameOf(spec)) ? withScaleOf(known && toShownSpec(known), spec) : spec
+    const [known] = view.services.by('name', nameKey(nameOfSpec(spec)))
+    return names.has(nameOfSpec(spec)) ? withScaleOf(known && toShownSpec(known), spec) : spec
   })
 }
 
@@ -218,7 +221,7 @@ function applyDependencies(
   const restarted = new Map(
     restarts.map(({ object }) => [
       object.id,
-      outcomeOf('service', nameOf(object.spec), object.id, 'update'),
+      outcomeOf('service', nameOfSpec(object.spec), object.id, 'update'),
     ]),
   )
   const known = new Set(outcomes.map(({ id }) => id))
@@ -259,18 +262,12 @@ export function planServices(view: View, changes: readonly Change[]): PlannedCha
   const outcomes = listChanged(changes).map(({ id, spec }) =>
     outcomeOf(
       'service',
-      nameOf(spec),
+      nameOfSpec(spec),
       id,
       view.services.get(id) === undefined ? 'create' : 'update',
     ),
   )
   return { outcomes, changes, after: viewAfter(view, changes) }
-}
-
-function viewAfter(view: View, changes: readonly Change[]): View {
-  const draft = new Draft(view)
-  draft.apply(changes)
-  return draft.view
 }
 
 /**
@@ -363,25 +360,25 @@ export const handleStackRemove: Handle<StackRemove> = (
   const warnings = new Set<string>()
   for (const service of listStackServices(view, name)) {
     draft.apply([{ kind: 'remove', table: 'services', id: service.id }])
-    outcomes.push(outcomeOf('service', nameOf(service.spec), service.id, 'remove'))
+    outcomes.push(outcomeOf('service', nameOfSpec(service.spec), service.id, 'remove'))
   }
   for (const kind of ['secret', 'config'] as const)
     for (const { id, spec } of [...view[TABLES[kind]].list()]) {
       if (spec?.annotations?.labels.get(STACK_LABEL) !== name) continue
       checkUnused(draft.view, kind, [id])
-      if (kind === 'secret') checkUnusedByBackups(draft.view, nameOf(spec))
-      const volume = kind === 'secret' ? findBackedUpVolume(view, nameOf(spec)) : undefined
+      if (kind === 'secret') checkUnusedByBackups(draft.view, nameOfSpec(spec))
+      const volume = kind === 'secret' ? findBackedUpVolume(view, nameOfSpec(spec)) : undefined
       if (volume !== undefined) {
-        const guard = findPasswordGuard(view, nameOf(spec))
+        const guard = findPasswordGuard(view, nameOfSpec(spec))
         warnings.add(
-          `secret ${nameOf(spec)} stays, because the backups of volume ${volume} need it: ${guard ? `${guard}, and then ` : ''}remove it with "tsswarm secret rm ${nameOf(spec)}"`,
+          `secret ${nameOfSpec(spec)} stays, because the backups of volume ${volume} need it: ${guard ? `${guard}, and then ` : ''}remove it with "tsswarm secret rm ${nameOfSpec(spec)}"`,
         )
         continue
       }
       draft.apply([{ kind: 'remove', table: TABLES[kind], id }])
-      const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOf(spec))
+      const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOfSpec(spec))
       // All versions of a secret or config share a name, so list that name only once in the result.
-      if (!isListed) outcomes.push(outcomeOf(kind, nameOf(spec), id, 'remove'))
+      if (!isListed) outcomes.push(outcomeOf(kind, nameOfSpec(spec), id, 'remove'))
     }
   draft.apply(endRevisions(view, name))
   const settings = readSettings(view, name)
@@ -416,7 +413,7 @@ function checkNetworksUnused(view: View, stack: string): void {
     for (const service of view.services.list())
       if (listAttachments(service.spec?.task).some(({ target }) => target === id))
         throw new ConflictError('failed-precondition', {
-          named: `network ${nameOf(spec)} is in use by service ${nameOf(service.spec)}, which is not part of stack ${stack}`,
+          named: `network ${nameOfSpec(spec)} is in use by service ${nameOfSpec(service.spec)}, which is not part of stack ${stack}`,
           unnamed: `a network of stack ${stack} is in use by a service that is not part of it`,
           services: [service.spec?.annotations],
         })
@@ -442,7 +439,7 @@ function checkExpected(
  * already exists with different settings.
  */
 function deployNetwork(draft: Draft, given: NetworkSpec, context: HandlerContext): ObjectChange {
-  const name = nameOf(given)
+  const name = nameOfSpec(given)
   const [known] = draft.view.networks.by('name', nameKey(name))
   const spec = withSwarmEncryption(draft.view, given, known)
   if (known === undefined) {
@@ -498,18 +495,18 @@ function deployFile(
   { kind, spec }: { readonly kind: FileKind; readonly spec: SecretSpec },
   context: HandlerContext,
 ): DeployedFile {
-  const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
+  const [known] = listVersions(draft.view, kind, nameOfSpec(spec)).slice(-1)
   if (known !== undefined) checkTakeover(draft.view, kind, known, spec.annotations)
   const labels = known?.spec?.annotations?.labels
   // True if a secret or config with this name already exists outside all scopes. That object gets
   // the new data but keeps its labels, so that removing this stack does not delete it.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
-  const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
+  const owned = isForeign ? { ...spec, annotations: { name: nameOfSpec(spec), labels } } : spec
   const { changes, object, action } = putVersion(draft.view, kind, owned, context)
   draft.apply(changes)
   const isReplaced = known !== undefined && known.id !== object.id
-  const name = nameOf(spec)
+  const name = nameOfSpec(spec)
   const protectsBackups = (): boolean =>
     isBackupSecret(draft.view, name) || findBackedUpVolume(draft.view, name) !== undefined
   if (isForeign && isReplaced && kind === 'secret' && protectsBackups())
@@ -517,7 +514,7 @@ function deployFile(
       'already-exists',
       `secret ${name} protects backups and does not belong to this stack: mark it as external, or choose another name`,
     )
-  return { kind, object, isReplaced, outcome: outcomeOf(kind, nameOf(spec), object.id, action) }
+  return { kind, object, isReplaced, outcome: outcomeOf(kind, nameOfSpec(spec), object.id, action) }
 }
 
 /**
@@ -541,7 +538,7 @@ function updateOtherUsers(
   draft.apply(changes)
   return changes
     .filter(({ object }) => object.jobStatus === undefined)
-    .map(({ object }) => outcomeOf('service', nameOf(object.spec), object.id, 'update'))
+    .map(({ object }) => outcomeOf('service', nameOfSpec(object.spec), object.id, 'update'))
 }
 
 type StackServices = {
@@ -569,11 +566,11 @@ function deployServices(
   const replace = (object: Service): void =>
     checked.apply([{ kind: 'update', table: 'services', object }])
   for (const spec of services)
-    for (const known of draft.view.services.by('name', nameKey(nameOf(spec))))
+    for (const known of draft.view.services.by('name', nameKey(nameOfSpec(spec))))
       if (findStackName(known) === stack) replace(withoutPorts(known))
   const deployOne = (spec: ServiceSpec): readonly ObjectChange[] => {
-    const key = nameKey(nameOf(spec))
-    const subject = `service ${nameOf(spec)}`
+    const key = nameKey(nameOfSpec(spec))
+    const subject = `service ${nameOfSpec(spec)}`
     const [known] = draft.view.services.by('name', key)
     if (!lacksVolumes)
       faults.refusals.attempt(() => checkExternalVolumes(draft.view, spec), subject)
@@ -631,7 +628,7 @@ function deployService(
   },
   context: HandlerContext,
 ): { readonly changes: readonly Change[]; readonly outcome: ObjectChange } {
-  const name = nameOf(spec)
+  const name = nameOfSpec(spec)
   if (known === undefined) {
     const { changes, reply } = createService(others, { spec }, context)
     return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
@@ -684,12 +681,12 @@ function keepForceUpdate({ spec: before }: Service, spec: ServiceSpec): ServiceS
 }
 
 function prune(draft: Draft, { name, services }: StackServices): readonly ObjectChange[] {
-  const kept = new Set(services.map((spec) => nameKey(nameOf(spec))))
+  const kept = new Set(services.map((spec) => nameKey(nameOfSpec(spec))))
   const removed = listStackServices(draft.view, name).filter(
-    ({ spec }) => !kept.has(nameKey(nameOf(spec))),
+    ({ spec }) => !kept.has(nameKey(nameOfSpec(spec))),
   )
   draft.apply(removed.map(({ id }) => ({ kind: 'remove', table: 'services', id })))
-  return removed.map(({ id, spec }) => outcomeOf('service', nameOf(spec), id, 'remove'))
+  return removed.map(({ id, spec }) => outcomeOf('service', nameOfSpec(spec), id, 'remove'))
 }
 
 function outcomeOf(
@@ -699,12 +696,6 @@ function outcomeOf(
   action: ObjectChange['action'],
 ): ObjectChange {
   return { ...emptyObjectChange, kind, name, id, action }
-}
-
-function nameOf(
-  spec: { readonly annotations: { readonly name: string } | undefined } | undefined,
-): string {
-  return spec?.annotations?.name ?? ''
 }
 
 function missing(name: string): SwarmError {

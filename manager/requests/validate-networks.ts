@@ -8,6 +8,7 @@ import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '.
 import { refusal } from '../../lib/errors.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { parseLinkOptions } from '../../rules/link-options.ts'
 import { findTakenPort, type TakenPort } from '../model/claims/ports.ts'
 import {
@@ -81,7 +82,7 @@ export function checkPublished(view: View, spec: ServiceSpec, id: string): void 
 
 export function refuseTakenPort({ port, inWay, service }: TakenPort): ConflictError {
   const how = inWay.publishMode === 'ingress' ? 'an ingress port' : 'a host-published port'
-  const name = service.spec?.annotations?.name ?? ''
+  const name = nameOf(service)
   return new ConflictError('invalid-argument', {
     named: `port '${port.publishedPort}' is already in use by service '${name}' (${service.id}) as ${how}`,
     unnamed: `port '${port.publishedPort}' is already in use by another service`,
@@ -136,8 +137,4 @@ function checkFixed(network: Network, text: string): void {
     throw refusal(
       `TaskTemplate.Networks.Addresses: "${text}" is not an address for tasks on network "${nameOf(network)}"`,
     )
-}
-
-function nameOf(network: Network | undefined): string {
-  return network?.spec?.annotations?.name ?? ''
 }

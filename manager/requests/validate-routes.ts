@@ -7,6 +7,7 @@ import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { encodeRoute } from '../../proto/gen/routes.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
@@ -196,8 +197,4 @@ function hasRoutes(view: View): boolean {
   for (const { spec } of listRoutedServices(view))
     if (listRoutes(view, spec).length > 0) return true
   return false
-}
-
-function nameOf({ spec }: Service): string {
-  return spec?.annotations?.name ?? ''
 }

@@ -6,6 +6,7 @@
 import { findReference, formatReference } from '../../lib/docker/image-reference.ts'
 import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
@@ -245,8 +246,4 @@ function listUnsavedMounts(view: View, service: Service): readonly string[] {
       .map(({ name }) => name),
     ...binds.map(({ source }) => source),
   ]
-}
-
-function nameOf({ spec }: Service): string {
-  return spec?.annotations?.name ?? ''
 }

@@ -3,6 +3,7 @@ import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { ServicePause } from '../../proto/gen/control.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceRun } from '../../proto/gen/schedules.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { getScheduleStatus, withScheduleStatus } from '../model/schedules/runs.ts'
@@ -44,8 +45,4 @@ function getScheduledJob(view: View, id: string): Service {
 
 function put(object: Service, id: string): Handled {
   return { changes: [{ kind: 'update', table: 'services', object }], reply: { id } }
-}
-
-function nameOf({ spec }: Service): string {
-  return spec?.annotations?.name ?? ''
 }

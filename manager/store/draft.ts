@@ -38,6 +38,13 @@ export class Draft {
   }
 }
 
+/** Returns the state as it would be after the changes. */
+export function viewAfter(view: View, changes: readonly Change[]): View {
+  const draft = new Draft(view)
+  draft.apply(changes)
+  return draft.view
+}
+
 function put<K extends TableName>(tables: TableSet, { kind, table, object }: Put<K>): void {
   if (kind === 'create') tables[table].create(object)
   else tables[table].update(object)

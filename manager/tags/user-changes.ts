@@ -25,7 +25,7 @@ import { checkMayFollow } from '../model/following/tag-status.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { findStackName } from '../model/stacks.ts'
 import { findCurrentStatus, isRollback } from '../model/update-status.ts'
-import { Draft } from '../store/draft.ts'
+import { viewAfter } from '../store/draft.ts'
 import type { Handled, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -57,7 +57,7 @@ export function withTagFollowings(
     author !== MANAGERS && (restricted !== undefined || FROM_USERS.includes(body?.kind ?? ''))
   let after: View | undefined
   const getAfter = (): View => {
-    after ??= applyAll(view, handled)
+    after ??= viewAfter(view, handled.changes)
     return after
   }
   const sender = isFromUser ? newOwner(view, restricted?.identity) : undefined
@@ -74,12 +74,6 @@ export function withTagFollowings(
   const { reply } = handled
   if (warnings.size === 0) return { changes, reply }
   return { changes, reply: { ...reply, warnings: [...(reply.warnings ?? []), ...warnings] } }
-}
-
-function applyAll(view: View, { changes }: Handled): View {
-  const draft = new Draft(view)
-  draft.apply(changes)
-  return draft.view
 }
 
 function chooseFollowing(

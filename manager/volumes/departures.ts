@@ -13,7 +13,7 @@ import {
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
 import { adviseOnLostHome, UNDER_WAY } from '../model/volumes/placement.ts'
-import { Draft } from '../store/draft.ts'
+import { viewAfter } from '../store/draft.ts'
 import type { Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { listTargets, planMove } from './moves.ts'
@@ -22,7 +22,7 @@ const NAMES_MAX = 10
 
 /** Adds a warning for each volume whose home the handled update drains. */
 export function withDrainWarnings(view: View, nodeId: string, handled: Handled): Handled {
-  const after = viewAfter(view, handled)
+  const after = viewAfter(view, handled.changes)
   if (after.nodes.get(nodeId)?.spec?.availability !== 'drain') return handled
   const warnings = listHomed(after, nodeId).map(
     (volume) => `volume ${volume.name} ${describeDrain(after, volume)}`,
@@ -48,7 +48,7 @@ export function withRemovalWarnings(
       `node ${name} holds the data of ${formatNames(used)}, which a service uses: start the node and drain it, see 'tsswarm volume status ${used[0]?.name}' for other ways, or remove the node by force`,
       'failed-precondition',
     )
-  const after = viewAfter(view, handled)
+  const after = viewAfter(view, handled.changes)
   const diverged = [...view.volumes.list()].filter(({ copies }) =>
     copies.some(({ nodeId, reason }) => nodeId === id && reason === 'diverged'),
   )
@@ -104,10 +104,4 @@ function formatNames(volumes: readonly { readonly name: string }[]): string {
   const names = volumes.slice(0, NAMES_MAX).map(({ name }) => name)
   const more = volumes.length > NAMES_MAX ? ` and ${volumes.length - NAMES_MAX} more` : ''
   return `${volumes.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}${more}`
-}
-
-function viewAfter(view: View, { changes }: Handled): View {
-  const draft = new Draft(view)
-  draft.apply(changes)
-  return draft.view
 }

@@ -1,5 +1,6 @@
 /** Raises the size of a volume that grows with its data. The next measurement carries that out. */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { canSnapshot } from '../model/checkpoints/sets.ts'
 import { isNodeUp } from '../model/volumes/homes.ts'
 import {
   findGrownBytes,
@@ -14,7 +15,7 @@ import type { Step } from './step.ts'
 export const growIfDue: Step = ({ view }, volume) => {
   const { production, operation, usage } = volume
   // Nothing is measured during a backup, so the home's word must do.
-  const hasItsSize = hasGrown(volume) || (hasFileSystem(volume) && usage?.measuredWallMs === 0)
+  const hasItsSize = hasGrown(volume) || (canSnapshot(volume) && usage?.measuredWallMs === 0)
   const isDue =
     operation === undefined
       ? isDueToGrow(volume)
@@ -34,7 +35,7 @@ export function awaitsGrowth(view: View, volume: SwarmVolume): boolean {
   const { usage, failures, nodeId } = volume
   return (
     usage !== undefined &&
-    hasFileSystem(volume) &&
+    canSnapshot(volume) &&
     getAskedBytes(volume) > usage.askedBytes &&
     isNodeUp(view, nodeId) &&
     failures.every(({ kind }) => kind !== 'measure')
@@ -51,8 +52,4 @@ export function isFillingUnmeasured(view: View, volume: SwarmVolume): boolean {
     (measuredWallMs === 0 || capacityBytes > 0) &&
     !isDueToGrow(volume)
   )
-}
-
-function hasFileSystem({ hasBlockFile, hasSnapshots }: SwarmVolume): boolean {
-  return hasBlockFile || hasSnapshots
 }

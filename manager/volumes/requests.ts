@@ -426,7 +426,7 @@ function findOrMake({ view, random }: Moment, name: string): SwarmVolume {
   return findVolume(view, name) ?? { ...emptySwarmVolume, id: newId(random), name }
 }
 
-function getVolume(view: View, name: string): SwarmVolume {
+export function getVolume(view: View, name: string): SwarmVolume {
   const volume = findVolume(view, name)
   if (volume === undefined) throw new SwarmError('not-found', `volume ${name} has no home`)
   return volume

@@ -6,7 +6,7 @@ import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
 import { isBackedUpHourly } from '../model/backups/hourly.ts'
 import { isFirstBackupDue } from '../model/volumes/backups.ts'
 import { findVolume, listGroup } from '../model/volumes/homes.ts'
-import { Draft } from '../store/draft.ts'
+import { viewAfter } from '../store/draft.ts'
 import type { Handled } from '../store/handler.ts'
 import { abandonOperation } from './operations.ts'
 import type { Moment } from './step.ts'
@@ -30,10 +30,8 @@ export function withTakeover(
     .filter((each) => givesWay(each, action.kind))
     .map((each) => storeVolume(moment.view, abandonOperation(moment, each)))
   if (ended.length === 0) return handle(moment)
-  const draft = new Draft(moment.view)
-  draft.apply(ended)
   // The handler's changes build on the draft. A volume that it leaves alone keeps its operation.
-  return handle({ ...moment, view: draft.view })
+  return handle({ ...moment, view: viewAfter(moment.view, ended) })
 }
 
 function givesWay(volume: SwarmVolume, action: ActionKind): boolean {

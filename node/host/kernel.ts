@@ -19,7 +19,7 @@ import {
   formatSegmentTaskSide,
 } from '../../engine/network/commands/segment-commands.ts'
 import type { FailedChange, Kernel } from '../../engine/network/kernel.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import { newCommandFailure, runOrThrow } from '../keeper/client/command-failure.ts'
 import type { HostCommands } from '../keeper/client/keeper-client.ts'
 import { readKernel, readSiteRoutes, readTaskTables } from './kernel-view.ts'
@@ -181,14 +181,10 @@ async function applyCommand(keeper: HostCommands, command: NetworkCommand): Prom
       // Ignore a missing `conntrack` program. The host feature check has already warned the user
       // about it.
       if (command.mayFail)
-        await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
+        await keeper.run(command.argv, { input: command.input }).catch(ignoreNotFound)
       else await runOrThrow(keeper, command.argv, { input: command.input })
       return
     default:
       command satisfies never
   }
-}
-
-function ignoreMissingProgram(error: unknown): void {
-  if (!isCode(error, 'not-found')) throw error
 }

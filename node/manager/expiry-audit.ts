@@ -11,29 +11,26 @@ export type ExpiryAuditOptions = {
 }
 
 /** Returns the function to call for each applied entry. A snapshot has no `changes`. */
-export function newExpiryAudit({
-  audit,
-  nodeId,
-  isLeading,
-}: ExpiryAuditOptions): (changes: readonly Change[] | undefined, view: View) => void {
+export function newExpiryAudit(
+  options: ExpiryAuditOptions,
+): (changes: readonly Change[] | undefined, view: View) => void {
   let known = new Set<string>()
   return (changes, view) => {
     if (changes?.every(({ table }) => table !== 'stackSettings')) return
     const expired = listPreviews(view).filter(({ preview }) => preview.end === 'expired')
     const fresh = expired.filter(({ preview }) => !known.has(preview.id))
     known = new Set(expired.map(({ preview }) => preview.id))
-    for (const { stack } of changes !== undefined && isLeading() ? fresh : [])
-      audit.append({
-        Time: new Date().toISOString(),
-        Node: view.nodes.get(nodeId)?.description?.hostname ?? nodeId,
-        User: '',
-        Role: '',
-        TokenID: '',
-        From: 'swarm',
-        Action: 'expire stack',
-        Object: stack,
-        Result: 'ok',
-        Status: 200,
-      })
+    for (const { stack } of changes !== undefined && options.isLeading() ? fresh : [])
+      recordOwnAction(options, view, { Action: 'expire stack', Object: stack })
   }
+}
+
+export function recordOwnAction(
+  { audit, nodeId }: ExpiryAuditOptions,
+  view: View,
+  deed: { readonly Action: string; readonly Object: string; readonly Reason?: string },
+): void {
+  const Node = view.nodes.get(nodeId)?.description?.hostname ?? nodeId
+  const author = { Node, User: '', Role: '', TokenID: '', From: 'swarm' }
+  audit.append({ Time: new Date().toISOString(), ...author, ...deed, Result: 'ok', Status: 200 })
 }

@@ -2,14 +2,12 @@
 import { isStack, type Subject } from '../../manager/model/history/verification.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { ExpiryAuditOptions } from './expiry-audit.ts'
+import { type ExpiryAuditOptions, recordOwnAction } from './expiry-audit.ts'
 
 /** Returns the function to call for each applied entry. A snapshot has no `changes`. */
-export function newRollbackAudit({
-  audit,
-  nodeId,
-  isLeading,
-}: ExpiryAuditOptions): (changes: readonly Change[] | undefined, view: View) => void {
+export function newRollbackAudit(
+  options: ExpiryAuditOptions,
+): (changes: readonly Change[] | undefined, view: View) => void {
   let known = new Set<string>()
   return (changes, view) => {
     const changed = changes?.flatMap((each) =>
@@ -22,20 +20,8 @@ export function newRollbackAudit({
     const fresh = undone.filter(({ key }) => !known.has(key))
     if (changed === undefined) known = new Set()
     for (const { key } of undone) known.add(key)
-    for (const { kind, name, reason } of changed !== undefined && isLeading() ? fresh : [])
-      audit.append({
-        Time: new Date().toISOString(),
-        Node: view.nodes.get(nodeId)?.description?.hostname ?? nodeId,
-        User: '',
-        Role: '',
-        TokenID: '',
-        From: 'swarm',
-        Action: `roll back ${kind}`,
-        Object: name,
-        Result: 'ok',
-        Status: 200,
-        Reason: reason,
-      })
+    for (const { kind, name, reason } of changed !== undefined && options.isLeading() ? fresh : [])
+      recordOwnAction(options, view, { Action: `roll back ${kind}`, Object: name, Reason: reason })
   }
 }
 

@@ -3,9 +3,9 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { findProcesses, kill } from '../../deploy/quickstart/processes.ts'
-import { readKernelFile } from '../../engine/volumes/blocks/storage-daemon.ts'
 import { MIB } from '../../lib/amount.ts'
 import { defined } from '../../lib/assert.ts'
+import { readText } from '../../lib/io/read-text.ts'
 import { asJson, openCluster } from './cluster.ts'
 import { loadPostgres, untilVolume } from './database.ts'
 import { MirrorSite, SITE_FAULTS } from './mirror-faults.ts'
@@ -39,7 +39,7 @@ test('the database runs on without daemons and keepers', async () => {
   for (const host of cluster.hosts) await cluster.end(host, 'SIGTERM')
   const pids = findProcesses(cluster.hosts.map(({ stateDirectory }) => stateDirectory))
   const keepers = pids.filter((pid) =>
-    /^[^\0]*node\0.*keeper/s.test(readKernelFile(`/proc/${pid}/cmdline`)),
+    /^[^\0]*node\0.*keeper/s.test(readText(`/proc/${pid}/cmdline`)),
   )
   for (const pid of keepers) kill(pid)
   await database.untilWritten()

@@ -11,8 +11,8 @@ import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { findProcesses, kill } from '../../deploy/quickstart/processes.ts'
-import { readKernelFile } from '../../engine/volumes/blocks/storage-daemon.ts'
 import { defined } from '../../lib/assert.ts'
+import { readText } from '../../lib/io/read-text.ts'
 import { findContainerdPid } from '../../node/keeper/containerd.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
@@ -46,7 +46,7 @@ function installContainerd(script: string): void {
 function listProcesses(name: string, hosts = cluster.hosts): readonly number[] {
   const paths = hosts.map(({ stateDirectory }) => openHostPaths(stateDirectory))
   return findProcesses(paths.map(({ runDirectory }) => runDirectory)).filter(
-    (pid) => readKernelFile(`/proc/${pid}/comm`) === `${name}\n`,
+    (pid) => readText(`/proc/${pid}/comm`) === `${name}\n`,
   )
 }
 

@@ -5,7 +5,7 @@
  * containerd's garbage collector.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { isCode, SwarmError } from '../../../lib/errors.ts'
+import { ignoreNotFound, isCode, SwarmError } from '../../../lib/errors.ts'
 import { noteStreamed } from '../../../lib/io/buffer-garbage.ts'
 import {
   emptyWriteContentRequest,
@@ -13,7 +13,7 @@ import {
   type WriteContentResponse,
 } from '../../../proto/gen/containerd/content.ts'
 import type { ClientStream } from '../../../proto/rpc.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from '../../containerd/client.ts'
+import { type ContainerdClient, inNamespace } from '../../containerd/client.ts'
 import type { Descriptor } from '../format/manifest.ts'
 import type { BlobStream } from '../registry/registry.ts'
 

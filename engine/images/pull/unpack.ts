@@ -8,9 +8,9 @@
  * digests and gain access to that image's snapshots (docs/images.md).
  */
 import { randomUUID } from 'node:crypto'
-import { isCode, SwarmError } from '../../../lib/errors.ts'
+import { ignoreNotFound, isCode, SwarmError } from '../../../lib/errors.ts'
 import { emptyDescriptor, type Mount } from '../../../proto/gen/containerd/types.ts'
-import { type ContainerdClient, ignoreNotFound, inNamespace } from '../../containerd/client.ts'
+import { type ContainerdClient, inNamespace } from '../../containerd/client.ts'
 import { findUpperDir } from '../../containerd/rootfs.ts'
 import type { ImageConfig } from '../../runtime/node-image.ts'
 import type { Descriptor } from '../format/manifest.ts'

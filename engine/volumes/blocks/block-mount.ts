@@ -15,6 +15,7 @@ import { MIB } from '../../../lib/amount.ts'
 import { defined } from '../../../lib/assert.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
 import { refusal } from '../../../lib/errors.ts'
+import { readText } from '../../../lib/io/read-text.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { MirrorAccess } from '../../../proto/gen/volume-streams.ts'
@@ -33,14 +34,7 @@ import {
   unmountIfMounted,
   unmountLoop,
 } from './loop-mount.ts'
-import {
-  fileNode,
-  nbdExport,
-  readKernelFile,
-  StorageDaemon,
-  TOP,
-  withTop,
-} from './storage-daemon.ts'
+import { fileNode, nbdExport, StorageDaemon, TOP, withTop } from './storage-daemon.ts'
 
 export type MirrorPeer = MirrorAccess & { readonly linkId: string; readonly host: string }
 
@@ -278,7 +272,7 @@ export class BlockMount {
   /** The device lets go of its file after its last user. Another mount may take the device at once. */
   async #awaitRelease(device: string, limitMs: number): Promise<boolean> {
     const isHeld = (): boolean =>
-      readKernelFile(`${device}/loop/backing_file`).includes(basename(this.#file.run))
+      readText(`${device}/loop/backing_file`).includes(basename(this.#file.run))
     const untilMs = performance.now() + limitMs
     while (isHeld() && performance.now() < untilMs) await delay(5)
     return !isHeld()

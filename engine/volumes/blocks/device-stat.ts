@@ -1,5 +1,5 @@
 /** Reads what the kernel counts for a block device. */
-import { readKernelFile } from './storage-daemon.ts'
+import { readText } from '../../../lib/io/read-text.ts'
 
 /** Returns the folder in /sys of the device with this number. Not every file system has one. */
 export function toDeviceFolder(device: number): string {
@@ -11,7 +11,7 @@ export function toDeviceFolder(device: number): string {
  * undefined if there is no such device.
  */
 export function readProgress(folder: string | undefined): string | undefined {
-  const fields = readKernelFile(`${folder}/stat`).trim().split(/\s+/)
+  const fields = readText(`${folder}/stat`).trim().split(/\s+/)
   const [reads, , , , writes, , , , waiting] = fields
   if (waiting === undefined) return undefined
   return Number(waiting) > 0 ? `${reads} ${writes}` : ''

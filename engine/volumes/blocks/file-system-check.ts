@@ -2,12 +2,12 @@
 import { open, realpath } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { readText } from '../../../lib/io/read-text.ts'
 import { sandboxed } from '../../runtime/sandbox.ts'
 import { type Commands, listEntries, syncFolders } from '../commands.ts'
 import type { BlockFile } from './block-file.ts'
 import { DirectFile } from './direct-file.ts'
 import { SECTOR_BYTES } from './monitor.ts'
-import { readKernelFile } from './storage-daemon.ts'
 
 /** The field `s_state` of the superblock, and its bit for errors. */
 const STATE = { offset: 1_024 + 0x3a, hasErrors: 2 }
@@ -20,7 +20,7 @@ const WARNED_MS = 7 * DAY_MS
 /** Returns when the mounted file system last met an error, or 0. `device` is its folder in /sys. */
 export async function readErrorWallMs(device: string): Promise<number> {
   const name = basename(await realpath(device).catch(() => ''))
-  return Number(readKernelFile(`/sys/fs/ext4/${name}/last_error_time`)) * SECOND_MS
+  return Number(readText(`/sys/fs/ext4/${name}/last_error_time`)) * SECOND_MS
 }
 
 /** Returns the size of the mounted file system. The kernel answers this from its memory. */

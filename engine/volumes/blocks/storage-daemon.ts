@@ -3,11 +3,12 @@
  * about it is in files whose names begin with `path`. `monitor.ts` talks to it.
  */
 import { getDiffieHellman } from 'node:crypto'
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { refusal } from '../../../lib/errors.ts'
+import { readText } from '../../../lib/io/read-text.ts'
 import type { Commands } from '../commands.ts'
 import { newFailure } from '../commands.ts'
 import { Monitor } from './monitor.ts'
@@ -50,7 +51,7 @@ export class StorageDaemon {
 
   /** Whether a signal or a debugger holds the process. */
   get isStopped(): boolean {
-    return /^State:\s+[Tt]/m.test(readKernelFile(`/proc/${this.findPid()}/status`))
+    return /^State:\s+[Tt]/m.test(readText(`/proc/${this.findPid()}/status`))
   }
 
   /** The time of the start, or undefined if the process has never run or was killed on purpose. */
@@ -64,8 +65,8 @@ export class StorageDaemon {
 
   /** The kernel reuses PIDs, so the process must name this file. */
   findPid(): number | undefined {
-    const pid = Number.parseInt(readKernelFile(`${this.path}.pid`), 10)
-    return readKernelFile(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
+    const pid = Number.parseInt(readText(`${this.path}.pid`), 10)
+    return readText(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
   }
 
   async start(host: Commands, options: readonly Option[]): Promise<void> {
@@ -123,7 +124,7 @@ export class StorageDaemon {
     if (pid === undefined) return
     process.kill(pid, signal)
     for (const untilMs = performance.now() + END_MS; performance.now() < untilMs;) {
-      const status = readKernelFile(`/proc/${pid}/status`)
+      const status = readText(`/proc/${pid}/status`)
       if (status === '' || done.test(status)) return
       await delay(POLL_MS)
     }
@@ -136,7 +137,7 @@ export class StorageDaemon {
 
 /** The kernel's default suffices for about 30 mirrors. If it cannot be raised, QEMU names the cause. */
 async function reserveAio(host: Commands): Promise<void> {
-  const read = (name: string): number => Number(readKernelFile(`/proc/sys/fs/${name}`))
+  const read = (name: string): number => Number(readText(`/proc/sys/fs/${name}`))
   const wanted = read('aio-nr') + AIO_EVENTS_SPARE
   if (wanted > read('aio-max-nr'))
     await host.run(['sh', '-c', 'echo "$0" >/proc/sys/fs/aio-max-nr', String(2 * wanted)])
@@ -176,15 +177,6 @@ export async function putUnder(monitor: Monitor, node: string, file: string): Pr
 
 export function nbdExport(node: string): object {
   return { type: 'nbd', id: 'nbd', name: TOP, 'node-name': node, writable: true }
-}
-
-/** Reads a file that is in memory. Returns an empty text if it is gone. */
-export function readKernelFile(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
-  }
 }
 
 /** TLS 1.3 does not use these parameters, but without them QEMU spends seconds on finding a prime. */

@@ -68,31 +68,10 @@ export class BackupJobs {
 
   async backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { host, backups, store } = this.#options
-    const {
-      volumeId,
-      name,
-      epoch,
-      keep,
-      keepBackupIds,
-      care,
-      exclude,
-      isRequested,
-      isAwaited,
-      expectsRepository,
-      owner = { ...emptyBackupOwner, volumeId },
-    } = order
-    const request = {
-      access: getAccess(order),
-      name,
-      owner,
-      keep,
-      keepBackupIds,
-      care,
-      exclude,
-      isRequested,
-      isAwaited,
-      expectsRepository,
-    }
+    const { volumeId, name, epoch, owner = { ...emptyBackupOwner, volumeId } } = order
+    const { keep, keepBackupIds, care, exclude, isRequested, isAwaited, expectsRepository } = order
+    const wishes = { keep, keepBackupIds, care, exclude, isRequested, isAwaited, expectsRepository }
+    const request = { access: getAccess(order), name, owner, ...wishes }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
     const { data, subvolume, blockFile } = live
     if (order.command.length > 0) await this.#runCommand(order, options.signal)

@@ -93,7 +93,7 @@ export function waitsForData(view: View, task: Task): boolean {
   return isOfRewindingStack(view, task) || listUncovered(view, task).length > 0
 }
 
-function canSnapshot({ hasBlockFile, hasSnapshots }: SwarmVolume): boolean {
+export function canSnapshot({ hasBlockFile, hasSnapshots }: SwarmVolume): boolean {
   return hasBlockFile || hasSnapshots
 }
 

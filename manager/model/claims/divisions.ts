@@ -10,7 +10,7 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
 import { type Change, changedId } from '../../store/change.ts'
 import { portKey } from '../../store/claim-keys.ts'
-import { Draft } from '../../store/draft.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, isScoped } from '../access/access.ts'
 import { listAddedRoutes } from '../routes/claims.ts'
@@ -41,9 +41,7 @@ export function listDivisions(
   if (isScoped(caller)) return []
   const own = changes.filter(({ table }) => table === 'services' || table === 'stackSettings')
   if (!own.some((change) => mayDivide(before, change))) return []
-  const draft = new Draft(before)
-  draft.apply(own)
-  const after = draft.view
+  const after = viewAfter(before, own)
   const [listPorts, listVolumes] = [CLAIMS.ports(after), CLAIMS.volumes(after)]
   const listPrefixes = CLAIMS.prefixes(after)
   const warnings = new Map<string, string>()

@@ -3,8 +3,9 @@
 import { isEqual } from '../../../lib/equal.ts'
 import type { Service, Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
 import { newMessage } from '../../../rules/reasons/codes.ts'
-import { Draft } from '../../store/draft.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
 import { findFirstTryWallMs, findPointAt } from '../checkpoints/revisions.ts'
 import { findTakenPort } from '../claims/ports.ts'
@@ -35,15 +36,14 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   if (target === undefined) return { view, notes: [] }
   const services = listStackServices(view, name)
   const formerOf = (service: Service): ServiceSpec | undefined =>
-    target.services.find((spec) => nameOf(spec) === nameOf(service.spec))
+    target.services.find((spec) => nameOfSpec(spec) === nameOfSpec(service.spec))
   const kept = services.filter(
     (each) => each.id !== culpritId && isUpgraded(view, each, formerOf(each)),
   )
   const specs = target.services.map(
-    (spec) => kept.find((each) => nameOf(each.spec) === nameOf(spec))?.spec ?? spec,
+    (spec) => kept.find((each) => nameOfSpec(each.spec) === nameOfSpec(spec))?.spec ?? spec,
   )
-  const draft = new Draft(view)
-  draft.apply([{ kind: 'update', table: 'stacks', object: { ...target, services: specs } }])
+  const after = withServices(view, target, specs)
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
   const replacedWallMs = revisions[0]?.history.find((each) => each.number === number + 1)?.createdMs
   const point = findPointAt(view, name, replacedWallMs)
@@ -51,13 +51,13 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const hasChangedData =
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
   const command = `tsswarm stack rollback --with-data --at ${first ?? point} ${name}`
-  const guarded = planKeptLogins(draft.view, name, number)
+  const guarded = planKeptLogins(after, name, number)
   const notes = [
     ...guarded.notes,
-    ...jobs.map(({ spec }) => `job ${nameOf(spec)} has run, and its changes to the data stay`),
+    ...jobs.map(({ spec }) => `job ${nameOfSpec(spec)} has run, and its changes to the data stay`),
     ...kept.map(
       ({ spec }) =>
-        `service ${nameOf(spec)} keeps its new version, which may have converted the database's files`,
+        `service ${nameOfSpec(spec)} keeps its new version, which may have converted the database's files`,
     ),
     ...(first && hasChangedData
       ? ['an earlier try has failed too, so the next command returns the data from before that one']
@@ -120,9 +120,11 @@ function planKeptLogins(view: View, name: string, number: number): Undo {
   const failed = listStackServices(view, name).map(({ spec }) => spec)
   const { specs, notes } = keepLogins(view, failed, target.services)
   if (notes.length === 0) return { view, notes }
-  const draft = new Draft(view)
-  draft.apply([{ kind: 'update', table: 'stacks', object: { ...target, services: specs } }])
-  return { view: draft.view, notes }
+  return { view: withServices(view, target, specs), notes }
+}
+
+function withServices(view: View, target: Stack, services: readonly ServiceSpec[]): View {
+  return viewAfter(view, [{ kind: 'update', table: 'stacks', object: { ...target, services } }])
 }
 
 /** An older version of a database may refuse or damage the files that a newer one has opened. */
@@ -164,8 +166,4 @@ function hasStarted(view: View, service: Service): boolean {
       isSameProgram(task, service) &&
       ['starting', 'running', 'complete', 'failed'].includes(getState(task)),
   )
-}
-
-function nameOf(spec: ServiceSpec | undefined): string {
-  return spec?.annotations?.name ?? ''
 }

@@ -7,6 +7,7 @@
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Node, Service, Stack, Task } from '../../../proto/gen/objects.ts'
 import type { RouteTrouble, Verification } from '../../../proto/gen/verification.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { isTerminal, isWanted } from '../../../proto/task-state.ts'
 import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
@@ -353,8 +354,4 @@ function listTasks({ view, services }: Case): readonly Task[] {
 
 function isLive(task: Task): boolean {
   return isWanted(task.desiredState) && !isTerminal(getState(task))
-}
-
-function nameOf({ id, spec }: Service): string {
-  return spec?.annotations?.name ?? id
 }

@@ -17,6 +17,7 @@ import {
   type ServiceSpec,
   type VolumeDeclaration,
 } from '../../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
 import { findNetworkPlugin } from '../../../rules/plugins/drivers.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
 import { stripStack } from '../../../rules/stack/export/names.ts'
@@ -61,7 +62,7 @@ export function toPreviewRequest(
 
 function close(spec: NetworkSpec): NetworkSpec {
   const labels = new Map([...(spec.annotations?.labels ?? []), [CLOSED_LABEL, '']])
-  return { ...spec, internal: true, annotations: { name: nameOf(spec), labels } }
+  return { ...spec, internal: true, annotations: { name: nameOfSpec(spec), labels } }
 }
 
 class Isolation {
@@ -84,14 +85,14 @@ class Isolation {
     this.#written = new Set(mounts.flatMap(({ source, readOnly }) => (readOnly ? [] : source)))
     this.#given = new Set([
       ...mounts.map(({ source }) => `volume ${source}`),
-      ...networks.map((spec) => `network ${nameOf(spec)}`),
-      ...secrets.map((spec) => `secret ${nameOf(spec)}`),
-      ...configs.map((spec) => `config ${nameOf(spec)}`),
+      ...networks.map((spec) => `network ${nameOfSpec(spec)}`),
+      ...secrets.map((spec) => `secret ${nameOfSpec(spec)}`),
+      ...configs.map((spec) => `config ${nameOfSpec(spec)}`),
     ])
   }
 
   rename<T extends Named>(kind: Exclude<Kind, 'volume'>, spec: T): T {
-    const name = nameOf(spec)
+    const name = nameOfSpec(spec)
     if (spec.annotations === undefined || !this.#needsOwn(kind, name, name)) return spec
     const own = this.#newName(kind, name)
     this.#renamed.set(`${kind} ${name}`, own)
@@ -102,7 +103,7 @@ class Isolation {
   toNetworks(networks: StackDeploy['networks']): StackDeploy['networks'] {
     return networks.map((given) => {
       const spec = this.rename('network', given)
-      const name = nameOf(spec)
+      const name = nameOfSpec(spec)
       // A network cannot change, so the first deployment decides.
       const [known] = this.#view.networks.by('name', nameKey(name))
       const plugin = findNetworkPlugin(spec)?.name
@@ -257,7 +258,7 @@ class Isolation {
     if (endpoint === undefined || dropped.length === 0) return spec
     const numbers = [...new Set(dropped.map((port) => port.publishedPort || port.targetPort))]
     this.notes.add(
-      `the preview leaves out the published ${numbers.length === 1 ? 'port' : 'ports'} ${numbers.join(', ')} of ${stripStack(nameOf(spec), this.#stack)}: reach it with --route or "tsswarm service forward"`,
+      `the preview leaves out the published ${numbers.length === 1 ? 'port' : 'ports'} ${numbers.join(', ')} of ${stripStack(nameOfSpec(spec), this.#stack)}: reach it with --route or "tsswarm service forward"`,
     )
     const ports = endpoint.ports.filter((port) => !dropped.includes(port))
     return withRoutePort(
@@ -299,8 +300,4 @@ function withRoutePort(spec: ServiceSpec, port: number | undefined): ServiceSpec
   if (!port || annotations === undefined || annotations.labels.has(ROUTE_PORT_LABEL)) return spec
   const labels = new Map([...annotations.labels, [ROUTE_PORT_LABEL, String(port)]])
   return { ...spec, annotations: { ...annotations, labels } }
-}
-
-function nameOf({ annotations }: Named): string {
-  return annotations?.name ?? ''
 }

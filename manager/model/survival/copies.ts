@@ -4,6 +4,7 @@ import { MIB } from '../../../lib/amount.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
 import { getIntervalMs, wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
@@ -31,7 +32,6 @@ import {
   fails,
   isUnsure,
   listPins,
-  nameOf,
   toConstraintRemoval,
   type Weakness,
 } from './finding.ts'

@@ -4,11 +4,12 @@
  */
 import { DOCKER_SOCKETS } from '../../../lib/docker/defaults.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
-import { type Finding, keyOf, nameOf, toUpdate } from './finding.ts'
+import { type Finding, keyOf, toUpdate } from './finding.ts'
 import type { Subject } from './restart.ts'
 import type { Survey } from './survey.ts'
 

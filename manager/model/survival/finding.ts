@@ -1,5 +1,6 @@
 /** A Finding is one fact about a service. `survival.ts` joins them into a row of the table. */
 import type { Service } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import type { ServiceProtectionJson, WeaknessJson } from '../../../rules/api/protection.ts'
 import { parseConstraint } from '../constraint.ts'
 import { findStackName } from '../stacks.ts'
@@ -48,10 +49,6 @@ export function isUnsure(reason: string): Survival {
 }
 
 export const BEING_SET_UP: Survival = { level: 'pending', text: 'being set up' }
-
-export function nameOf({ spec }: Service): string {
-  return spec?.annotations?.name ?? ''
-}
 
 /** Returns the service's key in its Compose file. */
 export function keyOf(service: Service): string {

@@ -2,6 +2,7 @@
 import { findReference, formatFamiliar } from '../../../lib/docker/image-reference.ts'
 import { emptyTask, type Node, type Service, type Task } from '../../../proto/gen/objects.ts'
 import { emptyPlacement, emptyTaskSpec } from '../../../proto/gen/specs.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { isTerminal, isWanted } from '../../../proto/task-state.ts'
 import { matchesConstraints, parseConstraint } from '../constraint.ts'
 import { canServe } from '../images/holders.ts'
@@ -18,7 +19,6 @@ import {
   fails,
   isUnsure,
   listPins,
-  nameOf,
   toConstraintRemoval,
   toUpdate,
   type Weakness,

@@ -6,6 +6,7 @@
  */
 
 import type { Service } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import type {
   ProtectionJson,
@@ -20,7 +21,7 @@ import { getState } from '../task.ts'
 import { isNodeLost } from '../volumes/homes.ts'
 import { describeBackups } from './backups.ts'
 import { judgeExposure } from './exposure.ts'
-import { type Finding, isUnsure, keyOf, nameOf, type Survival } from './finding.ts'
+import { type Finding, isUnsure, keyOf, type Survival } from './finding.ts'
 import { judgeMounts } from './mounts.ts'
 import { judgeRestart } from './restart.ts'
 import { type Sight, Survey } from './survey.ts'

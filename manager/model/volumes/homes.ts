@@ -243,7 +243,7 @@ export function findNodeVolume({ description }: Node, name: string): NodeVolume 
   if (description?.volumeSupport === undefined) return undefined
   const volumes = listed.getOrInsertComputed(
     description,
-    () => new Map(description.volumeSupport.volumes.map((volume) => [volume.name, volume])),
+    () => new Map(description.volumeSupport?.volumes.map((volume) => [volume.name, volume])),
   )
   return volumes.get(name)
 }

@@ -5,6 +5,7 @@
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { formatSwaps } from '../../../rules/stack/plan-faults.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
@@ -145,8 +146,4 @@ function listUses(view: View, stack: string): readonly Use[] {
         .map(({ target, volumeSubpath: part }) => ({ ...mount, service, target, part })),
     )
   })
-}
-
-function nameOf(service: Service | undefined): string {
-  return service?.spec?.annotations?.name ?? ''
 }

@@ -5,6 +5,7 @@
  */
 
 import type { Service } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { type CodedError, findDetail } from '../../../rules/reasons/codes.ts'
 import { isWildcard } from '../../../rules/routes/route.ts'
 import { includesStack } from '../../model/access/stack-patterns.ts'
@@ -280,10 +281,6 @@ function checkCanary(service: Service): readonly Problem[] {
   return [
     newProblem('canary', 'warning', `"${name}": its ${describeCanary(canary)}`, advice, service),
   ]
-}
-
-function nameOf({ id, spec }: Service): string {
-  return spec?.annotations?.name ?? id
 }
 
 function newProblem(

@@ -28,7 +28,7 @@ import { findRoutedService, withStackRoutes } from '../../model/stack-settings/r
 import { listStoredValues, readSettings } from '../../model/stack-settings/settings.ts'
 import type { Writer } from '../../model/stack-settings/writers.ts'
 import type { Change } from '../../store/change.ts'
-import { Draft } from '../../store/draft.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { checkMentions, type Write } from '../claimed-names.ts'
@@ -48,10 +48,8 @@ export function checkAuthors(
   const claims = CLAIMS.inputs(view, stackDeploy).filter((claim) => !isSender(claim, context))
   if (claims.length === 0 && !readSettings(view, name).routes.some(({ author }) => author)) return
   const changes = all.flatMap((change) => toInfluenced(view, change))
-  const draft = new Draft(view)
-  draft.apply(changes)
   const body = { kind: 'stackDeploy', stackDeploy } as const
-  const states = { before: view, after: draft.view, body }
+  const states = { before: view, after: viewAfter(view, changes), body }
   checkWaitingRoutes(states, name, context)
   for (const claim of claims)
     checkAs(view, claim, labelsOfStack(name), context, (caller) =>

@@ -27,7 +27,7 @@ import { findPreview, hasPreview, listPreviews } from '../../model/stack-setting
 import { readSettings } from '../../model/stack-settings/settings.ts'
 import { findStackName, listStackServices, withoutCredentials } from '../../model/stacks.ts'
 import type { Change } from '../../store/change.ts'
-import { Draft } from '../../store/draft.ts'
+import { Draft, viewAfter } from '../../store/draft.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 
@@ -110,9 +110,7 @@ export function checkPreviewData(before: View, changes: readonly Change[]): void
   for (const service of services) checkNotCleaning(before.services.get(service.id), service)
   const hasSettings = changes.some(({ table }) => table === 'stackSettings')
   if (!hasSettings && (services.length === 0 || listPreviews(before).length === 0)) return
-  const draft = new Draft(before)
-  draft.apply(changes)
-  const after = draft.view
+  const after = viewAfter(before, changes)
   for (const settings of hasSettings ? listPreviews(before) : [])
     checkStillSealed(settings, findPreview(after, settings.stack))
   for (const service of services.flatMap(({ id }) => after.services.get(id) ?? []))

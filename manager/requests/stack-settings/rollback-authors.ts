@@ -4,6 +4,7 @@
  */
 import type { WriteRequest } from '../../../proto/gen/control.ts'
 import { emptySpecAuthors, type Service, type SpecAuthors } from '../../../proto/gen/objects.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { toClaims } from '../../model/claims/inputs.ts'
 import { CLAIMS } from '../../model/claims/table.ts'
 import { judgeService } from '../../model/history/result.ts'
@@ -18,7 +19,7 @@ import { getSender, listLimited } from '../../model/stack-settings/writers.ts'
 import { listRevisions } from '../../model/stacks.ts'
 import { isSameWorkload } from '../../model/workload.ts'
 import type { Change } from '../../store/change.ts'
-import { Draft } from '../../store/draft.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
@@ -106,9 +107,7 @@ export function checkRollback(
 ): Handled {
   const restored = listRestored(view, body, context.now)
   if (context.author === MANAGERS || restored.size === 0) return handled
-  const draft = new Draft(view)
-  draft.apply(handled.changes)
-  const states = { before: view, after: draft.view, body }
+  const states = { before: view, after: viewAfter(view, handled.changes), body }
   if (body.kind === 'stackRollback') checkWaitingRoutes(states, body.stackRollback.name, context)
   for (const service of new Map(
     listChanged(handled.changes).map((each) => [each.id, each]),
@@ -131,8 +130,4 @@ export function checkRollback(
         )
   }
   return handled
-}
-
-function nameOf({ spec }: Pick<Service, 'spec'>): string {
-  return spec?.annotations?.name ?? ''
 }
