@@ -106,7 +106,7 @@ export class RouteWatch {
     })
   }
 
-  /** Returns the results that count for the alarm. A deployment's verification reports the others. */
+  /** Returns the results that count for the alarm. A verification reports its errors itself. */
   probed(
     view: View,
     probes: { readonly sent: readonly RouteProbe[]; readonly results: readonly RouteProbe[] },
@@ -132,7 +132,7 @@ export class RouteWatch {
       memory.probesFailWallMs =
         error === '' ? undefined : (memory.probesFailWallMs ?? (isKnown ? 0 : wallMs))
       if (error !== '' || memory.goodRun >= GOOD_MIN) memory.error = limitText(error)
-      return isDeployed ? [] : [result]
+      return isDeployed && result.error !== '' ? [] : [result]
     })
   }
 

@@ -298,6 +298,17 @@ test.each([
   expect(listTitles()).not.toContain('stack shop was deployed')
 })
 
+test('a failed version that stays broken is never called a success, though nobody visits', () => {
+  leader = newLeader()
+  deploy({ web: 'new', app: 'old' })
+  visitors = 0
+  run(20)
+  deploy({ web: 'error', app: 'old' }, { request: { keepsFailed: ['shop_web'] } })
+  visitors = undefined
+  run(720)
+  expect(listStackHistory(shop.world, 'shop')[0]?.result).toBe('failed')
+})
+
 test('the same file fails again while its failure is fresh', () => {
   const request = { keepsFailed: ['shop_web'] }
   deploy({ web: 'error', app: 'old' }, { request })
