@@ -16,10 +16,11 @@ import type { Api } from '../route.ts'
 import { findNode } from '../routes/swarm/nodes.ts'
 import { CALLER_HEADER, formatForwarded } from './forwarded-caller.ts'
 import type { Admission, Guard } from './guard.ts'
-import { refuse, type Upgrade } from './takeover.ts'
+import { keepHalfOpen, readBody, refuse, type Upgrade } from './takeover.ts'
 
 const HEADER = 'tsswarm-node'
 const AUTH_HEADER = 'x-registry-auth'
+const EMPTY_CHUNKED_BODY = '0\r\n\r\n'
 const PULL = /^(?:\/v[\d.]+)?\/images\/create\?/
 /**
  * The headers to strip before forwarding a request. They are meant for this node, and a worker must
@@ -101,9 +102,9 @@ export async function forwardConnection(
   guard: Guard,
   upgrade: Forwarding & Upgrade,
 ): Promise<void> {
-  const { node, request, connection, head } = upgrade
-  connection.on('error', () => connection.destroy())
-  connection.allowHalfOpen = true
+  const { node, request, connection } = upgrade
+  keepHalfOpen(upgrade)
+  let body: Buffer
   let other: Duplex
   let headers: readonly string[]
   try {
@@ -113,6 +114,7 @@ export async function forwardConnection(
     // following bytes as new requests with admin rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     headers = listSent(api, request, admission.caller)
+    body = await readBody(upgrade)
     other = await connectNode(admission, node)
   } catch (error) {
     guard.record(request, refuse(api, upgrade, error))
@@ -122,7 +124,8 @@ export async function forwardConnection(
     const { method, url } = request
     const lines = [`${method} ${url} HTTP/1.1`, ...formatHeaders(headers)]
     other.write(`${lines.join('\r\n')}\r\n\r\n`)
-    if (head.length > 0) other.write(head)
+    const framed = request.headers['transfer-encoding'] ? EMPTY_CHUNKED_BODY : body
+    if (framed.length > 0) other.write(framed)
     await Promise.all([pipeline(connection, other), pipeline(other, connection)])
   } catch (error) {
     api.log.warn({ node, error: String(error) }, 'connection to another node was interrupted')

@@ -16,8 +16,6 @@ import { destroyLater } from './destroy-later.ts'
 import type { Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
-/** An empty body in chunked transfer encoding. */
-const NO_CHUNKS = Buffer.from('0\r\n\r\n')
 const BODY_TIMEOUT_MS = 10_000
 /**
  * The TCP keepalive time in milliseconds. Keepalive detects clients that have disappeared without
@@ -59,23 +57,19 @@ export async function takeOver(
   routes: readonly TakeoverRoute[],
   upgrade: Upgrade,
 ): Promise<void> {
-  const { connection } = upgrade
-  connection.on('error', () => connection.destroy())
-  // Keep the connection open after the client has finished sending, because the client still reads
-  // the output. `allowHalfOpen` is set per connection. If it were set on the server, connections
-  // with a failed TLS handshake would never close.
-  connection.allowHalfOpen = true
+  const { request, connection } = upgrade
+  keepHalfOpen(upgrade)
   let takeover: Takeover
   try {
     takeover = await find(guard, routes, upgrade)
   } catch (error) {
-    guard.record(upgrade.request, refuse(api, upgrade, error))
+    guard.record(request, refuse(api, upgrade, error))
     return
   }
-  guard.record(upgrade.request, { status: 101, message: '' })
+  guard.record(request, { status: 101, message: '' })
   try {
-    if (connection instanceof Socket) connection.setKeepAlive(true, KEEP_ALIVE_MS)
-    if (upgrade.request.method === 'GET') {
+    if (request.socket instanceof Socket) request.socket.setKeepAlive(true, KEEP_ALIVE_MS)
+    if (request.method === 'GET') {
       // Load the WebSocket library lazily, because most daemons never need it.
       await (await import('./websocket.ts')).runOverWebSocket(takeover, upgrade)
       return
@@ -92,11 +86,22 @@ export async function takeOver(
   }
 }
 
+/**
+ * Keeps the connection open after the client has finished sending, because the client still reads the
+ * output. If the server had this setting, connections with a failed TLS handshake would never close.
+ * The connection wraps the socket if the request's body has arrived late.
+ */
+export function keepHalfOpen({ request, connection }: Upgrade): void {
+  connection.on('error', () => connection.destroy())
+  connection.allowHalfOpen = request.socket.allowHalfOpen = true
+}
+
 async function find(
   guard: Guard,
   routes: readonly TakeoverRoute[],
-  { request, connection, head }: Upgrade,
+  upgrade: Upgrade,
 ): Promise<Takeover> {
+  const { request, connection } = upgrade
   const { method = '', url = '', headers } = request
   const { version, path, query } = splitUrl(url)
   for (const route of routes) {
@@ -104,7 +109,7 @@ async function find(
     const guarded = { ...route, method: getMethod(route) }
     const { api, caller, run } = await guard.admit(request, connection, guarded)
     const params = readParams(route.path, path)
-    const body = await readBody(connection, head, headers)
+    const body = await readBody(upgrade)
     const ask = {
       caller,
       params,
@@ -166,41 +171,29 @@ function decode(part: string): string {
   }
 }
 
-/**
- * Reads the request body, whose length is given in the headers. Any bytes after it are input for
- * the container's process.
- */
-async function readBody(
-  connection: Duplex,
-  head: Buffer,
-  headers: IncomingMessage['headers'],
-): Promise<Buffer> {
+/** Reads the request's body. Any bytes after it stay in the connection, as input for the process. */
+export async function readBody({ request, connection, head }: Upgrade): Promise<Buffer> {
+  const { headers } = request
   // The client library dockerode sends an empty chunked body when it opens a build session (`h2c`).
   const isChunked = headers['transfer-encoding'] !== undefined
   const unsized = refusal('a request to upgrade the connection must not have a chunked body')
   if (isChunked && headers.upgrade !== 'h2c') throw unsized
-  const length = isChunked ? NO_CHUNKS.length : Number(headers['content-length'] ?? 0)
-  if (!Number.isSafeInteger(length) || length < 0 || length > BODY_BYTES_MAX)
+  if (Number(headers['content-length'] ?? 0) > BODY_BYTES_MAX)
     throw refusal(`the body must have at most ${BODY_BYTES_MAX} bytes`)
-  let received = head
+  const chunks: Buffer[] = []
   const timer = setTimeout(() => connection.destroy(), BODY_TIMEOUT_MS)
   try {
-    // Leaving the `for await` loop closes the iterator, which removes its event listener from the
-    // socket. This is necessary because a leftover listener would keep a later pipe from receiving
-    // data.
-    if (received.length < length)
-      for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
-        received = Buffer.concat([received, chunk])
-        if (received.length >= length) break
-      }
+    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+      if (isChunked) throw unsized
+      chunks.push(chunk)
+    }
+  } catch (error) {
+    throw error === unsized ? error : refusal('the body is shorter than its Content-Length')
   } finally {
     clearTimeout(timer)
   }
-  if (received.length < length) throw refusal('the body is shorter than its Content-Length')
-  const rest = received.subarray(length)
-  if (rest.length > 0) connection.unshift(rest)
-  if (isChunked && !NO_CHUNKS.equals(received.subarray(0, length))) throw unsized
-  return received.subarray(0, isChunked ? 0 : length)
+  if (head.length > 0) connection.unshift(head)
+  return Buffer.concat(chunks)
 }
 
 /** Answers with an error and closes the connection. Returns the status and message of the reply. */
