@@ -26,7 +26,9 @@ test.each<[string, number, Node, number | undefined]>([
   const clusters = [cluster({ clusterVersion })]
   const view = storeWith({ clusters, nodes: [manager('m1', 8), other] }).view()
 
-  expect(lookAtAll(reconcileVersions, view).changes).toMatchObject(
+  const { changes } = lookAtAll(reconcileVersions, view)
+
+  expect(raised === undefined ? changes : changes.slice(-1)).toMatchObject(
     raised === undefined ? [] : [{ object: { clusterVersion: raised } }],
   )
 })

@@ -63,6 +63,7 @@ const NODE_MODULES_ALLOWED = [
   'api/',
   'engine/',
   'lib/io/',
+  'migrations/host/',
   'test/',
   'bench/',
   'deploy/',

@@ -25,13 +25,13 @@ test
 
 test('the package depends on what the installer requires, and recommends the rest', () => {
   const script = readFileSync(join(import.meta.dirname, '..', 'install.sh'), 'utf8')
-  const [required = [], ...optional] = [
+  const [libraries = [], required = [], ...optional] = [
     ...script.replaceAll('\\\n', '').matchAll(/\bneed((?: +[\w.-]+:[\w-]+)+)/g),
   ].map(([, pairs = '']) => [...pairs.matchAll(/:(\S+)/g)].map(([, name = '']) => name))
   const namesOf = (list: readonly string[]) => list.join(' ').split(' ')
 
   expect(required).toContain('containerd')
   expect(optional.flat()).toContain('restic')
-  expect(namesOf(DEPENDS)).toEqual(expect.arrayContaining(required))
+  expect(namesOf(DEPENDS)).toEqual(expect.arrayContaining([...libraries, ...required]))
   expect(namesOf([...DEPENDS, ...RECOMMENDS])).toEqual(expect.arrayContaining(optional.flat()))
 })

@@ -25,7 +25,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { skipsRun } from '../model/one-time.ts'
+import { skipsRun } from '../model/history/one-time.ts'
 import { withSuccession } from '../model/succession/succession.ts'
 import {
   getState,

@@ -23,10 +23,10 @@ import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
+import { hasFinished } from '../model/history/one-time.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
-import { hasFinished } from '../model/one-time.ts'
 import {
   endRevisions,
   getLastNumber,

@@ -80,7 +80,7 @@ function keepsTarget(at: Moment, before: Service, after: Service): boolean {
   // A rollback need not finish to prove its spec, and a job may run for any length of time.
   if (isRollback(status) || status?.followsRollback || isJob(before)) return result === 'failed'
   // An update that goes on after the change can still fail.
-  const isOpen = status?.state === 'updating' || status?.state === 'paused' || isWatched(at, before)
+  const isOpen = status?.state === 'updating' || status?.state === 'paused'
   const isContinued = isOpen && !replacesTasks(before, after)
   return isContinued || result !== 'succeeded'
 }
@@ -151,11 +151,7 @@ export function listServiceHistory(
 ): readonly [Revision, ...Revision[]] {
   const [current = { ...emptyRevision, number: service.specVersion }, ...older] = service.history
   const result = judgeService(at, service)
-  const isOpen = result === 'succeeded' && isWatched(at, service)
+  const { state, change } = findWatch(at.view, service) ?? {}
+  const isOpen = result === 'succeeded' && state === 'open' && change === 'deployment'
   return [{ ...current, result: isOpen ? 'unfinished' : result }, ...older]
-}
-
-function isWatched({ view }: Moment, service: Service): boolean {
-  const { state, change } = findWatch(view, service) ?? {}
-  return state === 'open' && change === 'deployment'
 }

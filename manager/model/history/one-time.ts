@@ -2,11 +2,11 @@
  * Recognises a one-time service, such as a migration with `restart: "no"`. It is no job, but its
  * program ends by itself. A rollback restores its spec, and never runs it again.
  */
-import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isWanted } from '../../proto/task-state.ts'
-import { usesIngress } from './networks.ts'
-import { isSameProgram } from './outdated-task.ts'
-import { getState } from './task.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
+import { isWanted } from '../../../proto/task-state.ts'
+import { usesIngress } from '../networks.ts'
+import { isSameProgram } from '../outdated-task.ts'
+import { getState } from '../task.ts'
 
 /**
  * Returns whether the service's program has done its work. Its own `tasks` decide. If none is
