@@ -260,8 +260,9 @@ function mayChooseStartFirst(view: View, { id, spec, stopsFirst }: Service, task
   const [cluster] = view.clusters.list()
   if (stopsFirst || (awaitsUpgrade(view) && !cluster?.production?.isOn)) return false
   if (spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')) return false
+  // Each task has its own anonymous volumes, so two tasks never write to the same one.
   const writes = spec?.task?.container?.mounts.some(
-    ({ type, readOnly }) => type !== 'tmpfs' && !readOnly,
+    ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
   )
   return !writes || [...view.tasks.by('service', id)].some(({ slot }) => slot !== task.slot)
 }
