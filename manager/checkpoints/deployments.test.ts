@@ -112,8 +112,20 @@ describe.each(['none', 'on-failure'] as const)(
       swarm.pass(MINUTE_MS)
 
       expect(listRuns(swarm)).toEqual(['v2', 'v2', 'v3'])
-      expect(swarm.service('shop_migrate').spec?.task?.container?.image).toBe('v1')
       expect(listRevisions(swarm.view, 'shop')[0]?.verification?.state).toBe('passed')
+    })
+
+    test('runs no more after a failure, nor if the restored file is deployed', () => {
+      const swarm = open()
+      swarm.deploy('v2', services)
+      swarm.pass(1_000)
+      swarm.exit('shop_migrate')
+      swarm.pass(MINUTE_MS)
+      swarm.deploy('v1', services)
+      swarm.pass(MINUTE_MS)
+
+      expect(listRuns(swarm)).toEqual(['v2'])
+      expect(swarm.service('shop_web').spec?.task?.container?.image).toBe('v1')
     })
 
     test.each([

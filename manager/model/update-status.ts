@@ -138,7 +138,6 @@ export function rollBack(
     spec: service.previousSpec,
     previousSpec: undefined,
     specVersion,
-    restoredSpecVersion: specVersion,
     previousSpecVersion: 0,
     canary: undefined,
     autoscaling: autoscalingOf(service, service.previousSpec),

@@ -25,17 +25,8 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { skipsRun } from '../model/history/one-time.ts'
 import { withSuccession } from '../model/succession/succession.ts'
-import {
-  getState,
-  isDead,
-  isExcusedFailure,
-  newTask,
-  wasEnforced,
-  withDesired,
-  withManagerState,
-} from '../model/task.ts'
+import { getState, isDead, isExcusedFailure, newTask, wasEnforced } from '../model/task.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import { waitsForOperation } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
@@ -269,9 +260,7 @@ export function replaceInSlot(
   { round, service }: Omit<SlotContext, 'isDirty' | 'config'>,
 ): readonly Change[] {
   const { slot, keep, old, isOldUp } = work
-  const nodeId = slot.tasks.findLast((task) => task.nodeId !== '')?.nodeId
-  const isSkipped = keep === undefined && nodeId !== undefined && skipsRun(service, slot.tasks)
-  const isToEnd = !isOldUp || work.kind === 'prepared' || isSkipped
+  const isToEnd = !isOldUp || work.kind === 'prepared'
   const endings = isToEnd ? endTasks(old, 'shutdown', round.now) : []
   if (keep !== undefined)
     return keep.madeByUpdate ? endings : [...endings, updateTask({ ...keep, madeByUpdate: true })]
@@ -285,20 +274,10 @@ export function replaceInSlot(
       desired: 'ready',
       after,
       ...(replaces === undefined ? {} : { replaces }),
-      madeByUpdate: !isSkipped,
+      madeByUpdate: true,
     },
     round,
   )
-  if (isSkipped) {
-    // The task only marks the slot as finished. The next deployment then replaces it, and runs.
-    const said = {
-      now: round.now,
-      wallMs: round.wallMs,
-      message: 'a rollback does not run it again',
-    }
-    const done = withManagerState({ ...made, nodeId }, 'complete', said)
-    return [...endings, createTask(withDesired(done, 'shutdown', round.now))]
-  }
   const [before = after] = listBestFirst(old)
   return [...endings, createTask(withSuccession(round.view, service, made, before))]
 }

@@ -19,14 +19,16 @@ import {
   type Stack,
 } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { nameOf, nameOfSpec } from '../../proto/object-name.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
-import { hasFinished } from '../model/history/one-time.ts'
+import { isOneTime, runsAgain } from '../model/history/one-time.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
-import { isJob, isScheduled } from '../model/mode.ts'
+import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
 import {
   endRevisions,
   getLastNumber,
@@ -151,7 +153,7 @@ export function addRevision(
       .filter(({ id }) => view.services.get(id) === undefined)
       .map((each) => [
         each.spec?.annotations?.name ?? '',
-        hasFinished(each, [...at.view.tasks.by('service', each.id)]),
+        isOneTime(each, [...at.view.tasks.by('service', each.id)]),
       ]),
   )
   const object = { ...stack, specVersions, hadFinished, history: [entry, ...kept] }
@@ -200,18 +202,29 @@ export function listFormerSpecs(view: View, { name, services }: Stack): readonly
   const wasOneTime = (spec: ServiceSpec): boolean =>
     listRevisions(view, name).flatMap(
       ({ hadFinished }) => hadFinished.get(spec.annotations?.name ?? '') ?? [],
-    )[0] ?? hasFinished({ ...emptyService, spec }, [])
+    )[0] ?? isOneTime({ ...emptyService, spec }, [])
   return services.flatMap((spec) => {
     const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
     const runsAtOnce = isJob({ spec }) && !isScheduled({ spec })
-    if (known === undefined)
-      return runsAtOnce || (!isJob({ spec }) && wasOneTime(spec)) ? [] : [spec]
+    if (known === undefined) return runsAtOnce || wasOneTime(spec) ? [] : [spec]
     const isCancelled = runsAtOnce && isWaiting(known) && !isSameSpec(known.spec, spec)
     if (isCancelled) return []
+    if (runsAgain(view, known, spec)) return [toIdleSpec(view, known, spec)]
     if (registryOf(spec) !== registryOf(known.spec)) return [spec]
     const present = known.spec?.task?.container?.registryAuth ?? ''
     return [withRegistryAuth(withoutCredentials(spec), present)]
   })
+}
+
+/** A one-time service keeps its present spec. If that could still run, it gets no replicas. */
+function toIdleSpec(view: View, service: Service, former: ServiceSpec): ServiceSpec {
+  const isOver = [...view.tasks.by('service', service.id)].every(
+    (task) => !isWanted(task.desiredState),
+  )
+  const none = { kind: 'replicated', replicated: { replicas: 0 } } as const
+  return (isOver && !isWaiting(service)) || isGlobal(service)
+    ? (service.spec ?? former)
+    : { ...former, mode: none }
 }
 
 function registryOf(spec: ServiceSpec | undefined): string {
@@ -222,19 +235,28 @@ function registryOf(spec: ServiceSpec | undefined): string {
  * Completes a stack rollback. `before` is the state prior to the rollback.
  *
  * Services start without waiting for their dependencies, because the restored versions have already
- * run together. Jobs and one-time services get their old settings back but do not rerun. One might be a database
+ * run together. Jobs get their old settings back but do not rerun. A job might be a database
  * migration, and rerunning an older version of it would be unsafe.
  */
-export function finishRollback(before: View, draft: Draft, name: string): void {
+export function finishRollback(before: View, draft: Draft, { name, services }: Stack): void {
   for (const service of listStackServices(draft.view, name)) {
-    const former = before.services.get(service.id)
-    const isRestored = former !== undefined && former.specVersion !== service.specVersion
-    if (service.waitsFor.length === 0 && !isRestored) continue
+    const known = before.services.get(service.id)
+    const spec = services.find((each) => nameOfSpec(each) === nameOf(service))
+    const jobStatus = known?.jobStatus ?? service.jobStatus
+    const sparedTask =
+      known && spec && runsAgain(before, known, spec) ? spec.task : service.sparedTask
+    if (
+      service.waitsFor.length === 0 &&
+      jobStatus === service.jobStatus &&
+      sparedTask === service.sparedTask
+    )
+      continue
     const object: Service = {
       ...service,
-      ...(service.waitsFor.length > 0 && { waitsFor: [], startedSpecVersion: 0 }),
-      jobStatus: former?.jobStatus ?? service.jobStatus,
-      restoredSpecVersion: isRestored ? service.specVersion : service.restoredSpecVersion,
+      jobStatus,
+      sparedTask,
+      waitsFor: [],
+      startedSpecVersion: 0,
     }
     draft.apply([{ kind: 'update', table: 'services', object }])
   }

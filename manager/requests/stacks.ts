@@ -34,6 +34,7 @@ import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
+import { resume } from '../model/history/one-time.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
@@ -327,7 +328,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   const outcomes = [...deployServices(draft, stack, faults, context), ...removed]
   checkResult(view, draft, faults)
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
-  finishRollback(view, draft, name)
+  finishRollback(view, draft, wanted)
   const reason = `rollback to ${wanted.revision}${context.reason ? `, because ${context.reason}` : ''}`
   addRevision(
     draft,
@@ -636,10 +637,13 @@ function deployService(
   const newest = isRollback
     ? spec
     : keepInheritedReach(known.spec, keepFollowedImage(known, spec), true)
-  const kept = keepForceUpdate(known, keepDigest(known, newest))
+  const asked = keepForceUpdate(known, keepDigest(known, newest))
+  const { service, spec: kept } = isRollback
+    ? { service: known, spec: asked }
+    : resume(known, asked)
   const keepsJob = !hasJobFailed(view, known)
   const canary = isRollback ? NO_CANARY : ''
-  const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
+  const change = { service, spec: kept, keepsJob, hasCredentials: isRollback, canary }
   const changes = changeSpec(others, change, context)
   const action = changes.length === 0 ? 'none' : 'update'
   return { changes, outcome: outcomeOf('service', name, known.id, action) }

@@ -12,6 +12,7 @@ import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { limitText } from '../model/following/state.ts'
 import { wasUndone } from '../model/history/deployment-progress.ts'
 import { getFormerSpec, isRestorable } from '../model/history/former-specs.ts'
+import { runsAgain } from '../model/history/one-time.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { isUpgraded, planUndo, undoUpdate } from '../model/history/undo.ts'
 import {
@@ -148,6 +149,7 @@ function rollBackService(
   if (formerRevision !== service.previousSpecVersion && !(entry && isRestorable(service, entry)))
     return `revision ${formerRevision} is no longer stored`
   const { spec } = getFormerSpec(view, service, formerRevision)
+  if (runsAgain(view, service, spec)) return 'a rollback would run it again'
   if (culpritId === '' && isUpgraded(view, service, spec))
     return "its new version may have converted the database's files"
   // A rollback undoes the update, but not the scaling that has happened since.

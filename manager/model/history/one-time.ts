@@ -1,35 +1,57 @@
 /**
  * Recognises a one-time service, such as a migration with `restart: "no"`. It is no job, but its
- * program ends by itself. A rollback restores its spec, and never runs it again.
+ * program ends by itself. Any change of its tasks runs it, so a rollback leaves its spec as it is.
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
-import { isWanted } from '../../../proto/task-state.ts'
-import { usesIngress } from '../networks.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { isRouted } from '../../../rules/routes/service-routes.ts'
+import type { View } from '../../store/view.ts'
+import { isJob } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
+import { isSameSpec } from '../stacks.ts'
+import { replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 
 /**
- * Returns whether the service's program has done its work. Its own `tasks` decide. If none is
- * left, a service without restarts and without visitors counts as done, because a second run of a
- * migration could not be undone.
+ * Returns whether the service's program ends by itself. Its own `tasks` decide. If they do not tell, a
+ * service without restarts and without visitors counts, because a second run could not be undone.
  */
-export function hasFinished(service: Service, tasks: readonly Task[]): boolean {
+export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   const { spec } = service
   const condition = spec?.task?.restart?.condition ?? 'any'
-  if (condition === 'any') return false
+  if (condition === 'any' || isJob(service)) return false
   const own = tasks.filter((task) => isSameProgram(task, service))
+  if (own.some(isComplete)) return true
   // A server that is told to stop may exit with 0 too, but its state is `shutdown` then.
-  if (own.length > 0) return own.some(isComplete)
-  if (tasks.some((task) => isWanted(task.desiredState) && getState(task) === 'running'))
+  const serves = (task: Task): boolean => task.runningClusterMs > 0 && getState(task) !== 'failed'
+  if (own.some(serves) || isRouted(spec?.annotations?.labels) || spec?.endpoint?.ports[0])
     return false
-  const isServer =
-    usesIngress(spec?.annotations, undefined) || Boolean(spec?.endpoint?.ports.length)
-  return !isServer && (condition === 'none' || tasks.some(isComplete))
+  return condition === 'none' || tasks.some(isComplete)
 }
 
-/** Returns whether a rollback has restored the service's spec, and the slot needs no run of it. */
-export function skipsRun(service: Service, slot: readonly Task[]): boolean {
-  return service.restoredSpecVersion === service.specVersion && hasFinished(service, slot)
+/** Returns whether going back to this spec would run a one-time service again. */
+export function runsAgain(view: View, service: Service, spec: ServiceSpec): boolean {
+  const former = { ...service, spec, specVersion: 0 }
+  return (
+    replacesTasks(service, former) && isOneTime(former, [...view.tasks.by('service', service.id)])
+  )
+}
+
+/**
+ * Prepares the deployment of a service that a rollback has spared, as if that had restored its spec.
+ * The restored spec does not run. Any other one does, even if the service still has it.
+ */
+export function resume(
+  service: Service,
+  spec: ServiceSpec,
+): { readonly service: Service; readonly spec: ServiceSpec } {
+  const { sparedTask, spec: present = spec } = service
+  if (sparedTask === undefined || spec.task === undefined) return { service, spec }
+  const { forceUpdate } = spec.task
+  if (isSameSpec(spec, { ...spec, task: { ...sparedTask, forceUpdate } }))
+    return { service, spec: present }
+  const task = { ...spec.task, forceUpdate: forceUpdate + 1 }
+  return { service: { ...service, sparedTask: undefined }, spec: { ...spec, task } }
 }
 
 function isComplete(task: Task): boolean {

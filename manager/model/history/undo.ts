@@ -19,7 +19,7 @@ import { getState } from '../task.ts'
 import { rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
 import { withKeptFence } from '../volumes/kept-fence.ts'
-import { hasFinished } from './one-time.ts'
+import { isOneTime } from './one-time.ts'
 import { isOwnFailure, type Moment } from './result.ts'
 import { MANAGERS, withRevision } from './service-history.ts'
 
@@ -155,7 +155,7 @@ function hasWrittenAsNew(view: View, service: Service, former: ServiceSpec | und
 
 function hasRun(view: View, service: Service, failed: Stack | undefined): boolean {
   const tasks = [...view.tasks.by('service', service.id)]
-  if (isJob(service) ? isScheduled(service) : !hasFinished(service, tasks)) return false
+  if (isJob(service) ? isScheduled(service) : !isOneTime(service, tasks)) return false
   return failed?.verification?.specVersions.has(service.id) === true && hasStarted(view, service)
 }
 
