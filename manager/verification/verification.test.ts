@@ -408,6 +408,18 @@ test('an update that asks to stay ends the verification, so that no rollback und
   expect([read()?.state, readImages()]).toEqual(['replaced', { web: 'fix', app: 'error' }])
 })
 
+test.each(['stack', 'service'])(
+  'a failure action that is set during the watch of a %s wins',
+  (kind) => {
+    if (kind === 'stack') deploy({ web: 'old', app: 'error' })
+    else update('app', 'error')
+    run(15)
+    change('app', (spec) => ({ ...spec, update: { ...DEFAULT_UPDATE, failureAction: 'pause' } }))
+    run(90)
+    expect(readImages()['app']).toBe('error')
+  },
+)
+
 test('a scaling does not make a bad version the target of a rollback', () => {
   deploy({ web: 'error', app: 'old' })
   run(18)

@@ -8,6 +8,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/gen/control.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { Verification } from '../../proto/gen/verification.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { limitText } from '../model/following/state.ts'
 import { wasUndone } from '../model/history/deployment-progress.ts'
@@ -23,6 +24,7 @@ import {
   type Subject,
 } from '../model/history/verification.ts'
 import { endRevisions, listRevisions, listStackServices } from '../model/stacks.ts'
+import { keepsFailure } from '../model/update-status.ts'
 import { listMounted } from '../model/volumes/homes.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
 import { type Change, changedId, mergeChanges } from '../store/change.ts'
@@ -145,10 +147,14 @@ function rollBackService(
   const { formerRevision, culpritId, reason, specVersions, startedClusterMs } = verification
   if ((service.trial?.startedClusterMs ?? 0) > startedClusterMs)
     return 'the service was changed again'
+  if (keepsFailure(service.spec)) return 'its failure_action asks to keep it'
   const entry = service.history.find(({ number }) => number === formerRevision)
   if (formerRevision !== service.previousSpecVersion && !(entry && isRestorable(service, entry)))
     return `revision ${formerRevision} is no longer stored`
-  const { spec } = getFormerSpec(view, service, formerRevision)
+  const former = getFormerSpec(view, service, formerRevision).spec
+  // Tasks that the failed changes have not reached stay up to date with their own count of restarts.
+  const forceUpdate = (entry?.spec ?? former).task?.forceUpdate ?? 0
+  const spec = { ...former, task: former.task && { ...former.task, forceUpdate } }
   if (runsAgain(view, service, spec)) return 'a rollback would run it again'
   if (culpritId === '' && isUpgraded(view, service, spec))
     return "its new version may have converted the database's files"
@@ -170,6 +176,11 @@ function undoStack(
     toChange({ ...stack, verification: { ...verification, ...more } })
   const giveUp = (obstacle: string) => ({ changes: [store({ obstacle })] })
   if (listRevisions(view, name)[0]?.id !== stack.id) return giveUp('the stack was changed again')
+  const isKeptSince = ({ spec }: Service): boolean =>
+    keepsFailure(spec) &&
+    stack.services.some((each) => nameOfSpec(each) === nameOfSpec(spec) && !keepsFailure(each))
+  if (listStackServices(view, name).some(isKeptSince))
+    return giveUp('a failure_action has asked to keep it since')
   if (removesStack(verification)) {
     const nextMs = endedClusterMs + REMOVAL_MS
     if (now < nextMs) return { changes: [], nextMs }

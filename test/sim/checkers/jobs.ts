@@ -55,6 +55,7 @@ export class JobChecker implements StepChecker {
   restored(view: View): void {
     this.#retries.clear()
     this.#begun.clear()
+    for (const { id } of view.tasks.by('desired', 'ready')) this.#started.delete(id)
     for (const { id } of view.services.list()) this.#noteIteration(view, id)
     for (const task of view.tasks.list())
       if (isRetry(task) && hasFailedBefore([view], task)) this.#count(task)
