@@ -298,7 +298,7 @@ export class Workload {
           },
         },
         seen: { id: service.id, version },
-        rollsBack: mayRollBack(spec),
+        rollsBack: mayRollBack(given),
       },
       () => {
         if (isUpdating(service)) this.#world.reached(edit === scale ? 'O3' : 'O1')

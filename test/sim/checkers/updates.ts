@@ -122,16 +122,15 @@ function* checkVerdict(before: Service): Iterable<string> {
 
 /**
  * A verdict may undo several unproven changes, but it keeps a scaling that came after them. A spec
- * from the history gets the present secrets, login and count of forced restarts.
+ * from the history gets the present secrets and login.
  */
 function* checkRestored(view: View, before: Service, after: Service): Iterable<string> {
   const { id, spec, previousSpec, history } = before
   const given = after.spec?.task ?? emptyTaskSpec
   const isRestored = (former: ServiceSpec | undefined, isOlder: boolean): boolean => {
     if (former?.task === undefined || after.spec === undefined) return false
-    const { forceUpdate = 0 } = (isOlder ? spec : former)?.task ?? {}
-    const [task, got] = [withKeptFence({ ...former.task, forceUpdate }, given), given].map(
-      (each) => (isOlder ? withoutVersions(withoutLogin(each)) : each),
+    const [task, got] = [withKeptFence(former.task, given), given].map((each) =>
+      isOlder ? withoutVersions(withoutLogin(each)) : each,
     )
     const restored = { ...after.spec, task: got }
     return [former.mode, spec?.mode].some((mode) =>
