@@ -59,7 +59,17 @@ function findUnfinished(world: World, view: View, volume: SwarmVolume): string |
   const expired = copies.filter(
     ({ untilMs = Infinity, isDiscarded }) => untilMs <= view.timeMs && (mayExpire || isDiscarded),
   )
-  const untidy = [...untidyNodeIds, ...expired.map((copy) => copy.nodeId)]
+  // The same holds for the snapshot of a standby that was dropped.
+  const mustStay = (id: string): boolean =>
+    !isForgotten &&
+    !isUp(view, nodeId) &&
+    (view.nodes.get(id)?.description?.volumeSupport?.copies ?? []).some(
+      ({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id,
+    )
+  const untidy = [
+    ...untidyNodeIds.filter((id) => !mustStay(id)),
+    ...expired.map((copy) => copy.nodeId),
+  ]
   const late = untidy.find((id) => isUp(view, id) && !(claim && id === nodeId))
   if (late !== undefined) return `is not tidied up on ${late}`
   return isForgotten && untidy.length === 0 ? 'is forgotten but not removed' : undefined
