@@ -75,7 +75,7 @@ test('a promotion keeps the tasks of the canary, and replaces the others', () =>
 
   expect(shop.promote().count()).toMatchObject({ new: 1 })
 
-  expect(shop.run(30).count()).toEqual({ new: 4 })
+  expect(shop.run(60).count()).toEqual({ new: 4 })
   expect(listIds(shop)).toContain(id)
   expect(shop.web.updateStatus?.state).toBe('completed')
   expect(listHistory(shop)[0]).toBe(`succeeded: promoted by ${ADMIN.name}`)

@@ -12,6 +12,7 @@ import { type Canary, emptyCanary, type Service } from '../../proto/gen/objects.
 import { NO_CANARY, parseCanary } from '../../rules/canary.ts'
 import { newChanges, newMessage } from '../../rules/reasons/codes.ts'
 import { limitChanges } from '../model/history/changes.ts'
+import { getChangedMs } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { checkCanary, findNeedlessness, readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { replacesTasks } from '../model/start-order.ts'
@@ -97,7 +98,11 @@ function promote(service: Service, { now }: { readonly now: number }, how: strin
     canary: undefined,
     // The time limits of the update and of its trial do not include the time of the canary.
     updateStatus: status && { ...status, startedClusterMs: now, ...promoted },
-    trial: service.trial && { ...service.trial, startedClusterMs: now },
+    trial: service.trial && {
+      ...service.trial,
+      startedClusterMs: now,
+      changedClusterMs: getChangedMs(service),
+    },
     history: service.history.map((entry) =>
       entry.number === service.canary?.specVersion
         ? { ...entry, ...newChanges(limitChanges([`promoted ${how}`, ...entry.changes])) }

@@ -18,7 +18,7 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
 import { isFollowedUpdate } from '../model/following/tag-failures.ts'
 import { findTagSettings } from '../model/following/tag-settings.ts'
-import { FRESH_MS, judgeService, type Moment } from '../model/history/result.ts'
+import { FRESH_MS, getChangedMs, judgeService, type Moment } from '../model/history/result.ts'
 import {
   findLastVerification,
   isStack,
@@ -176,7 +176,7 @@ export function openForService(write: Write, service: Service): Service | undefi
   const isNew = isChanged(write, service)
   if (!isNew && !isBack && prior?.state === 'open') return undefined
   const last = old && findLastVerification(write.before, old)
-  const isCurrent = (old?.trial?.startedClusterMs ?? 0) <= (last?.startedClusterMs ?? 0)
+  const isCurrent = getChangedMs(old ?? service) <= (last?.startedClusterMs ?? 0)
   const unproven = isNew && !isBack && isCurrent ? findUnproven(write, last) : undefined
   const services = listServices(write.after, service)
   const were = services.flatMap(({ id }) => write.before.services.get(id) ?? [])

@@ -621,6 +621,25 @@ describe('the change of one service', () => {
     expect(readImages()).toEqual({ web: 'old', app: 'old' })
   })
 
+  test.each([
+    ['new', 'passed', 'new'],
+    ['dying', 'failed', 'old'],
+  ])('to "%s" is still watched after the promotion of its canary', (image, state, kept) => {
+    change('web', (spec) => {
+      const labels = new Map(spec.annotations?.labels).set(CANARY_LABEL, '50%')
+      const task = spec.task?.container && {
+        ...spec.task,
+        container: { ...spec.task.container, image },
+      }
+      return { ...spec, task, annotations: { name: 'shop_web', labels } }
+    })
+    run(8)
+    shop.promote()
+    run(120)
+
+    expect([readOwn('web').at(-1)?.state, readImages()['web']]).toEqual([state, kept])
+  })
+
   test('goes back behind an unproven one, and keeps a scaling', () => {
     update('app', 'error')
     run(12)

@@ -14,6 +14,7 @@ import { limitText } from '../model/following/state.ts'
 import { wasUndone } from '../model/history/deployment-progress.ts'
 import { getFormerSpec, isRestorable } from '../model/history/former-specs.ts'
 import { runsAgain } from '../model/history/one-time.ts'
+import { getChangedMs } from '../model/history/result.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { isUpgraded, planUndo, undoUpdate } from '../model/history/undo.ts'
 import {
@@ -145,8 +146,7 @@ function rollBackService(
 ): Service | string {
   const { view } = round
   const { formerRevision, culpritId, reason, specVersions, startedClusterMs } = verification
-  if ((service.trial?.startedClusterMs ?? 0) > startedClusterMs)
-    return 'the service was changed again'
+  if (getChangedMs(service) > startedClusterMs) return 'the service was changed again'
   if (keepsFailure(service.spec)) return 'its failure_action asks to keep it'
   const entry = service.history.find(({ number }) => number === formerRevision)
   if (formerRevision !== service.previousSpecVersion && !(entry && isRestorable(service, entry)))

@@ -55,7 +55,7 @@ export function judgeService(at: Moment, service: Service): RevisionResult {
  * stack. A later scaling proves nothing, so it does not count.
  */
 export function findWatch(view: View, service: Service): Verification | undefined {
-  const { id, trial, history, specVersion } = service
+  const { id, history, specVersion } = service
   return [service, ...history, ...listRevisions(view, findStackName(service) ?? '')]
     .flatMap(({ verification }) => (verification?.specVersions.has(id) ? verification : []))
     .filter(
@@ -63,8 +63,13 @@ export function findWatch(view: View, service: Service): Verification | undefine
         change !== 'restore' &&
         (watchMs > 0 || (state === 'failed' && specVersions.get(id) === specVersion)),
     )
-    .filter(({ startedClusterMs }) => startedClusterMs >= (trial?.startedClusterMs ?? 0))
+    .filter(({ startedClusterMs }) => startedClusterMs >= getChangedMs(service))
     .toSorted((a, b) => (b.specVersions.get(id) ?? 0) - (a.specVersions.get(id) ?? 0))[0]
+}
+
+/** Returns the cluster time of the last change that has replaced the service's tasks. */
+export function getChangedMs({ trial }: Service): number {
+  return trial?.changedClusterMs || (trial?.startedClusterMs ?? 0)
 }
 
 /** Returns whether the verification has failed, and these services have not recovered since. */

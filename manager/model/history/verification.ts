@@ -25,7 +25,7 @@ import {
   listFailures,
   wasUndone,
 } from './deployment-progress.ts'
-import { FRESH_MS, type Moment } from './result.ts'
+import { FRESH_MS, getChangedMs, type Moment } from './result.ts'
 
 /** A new site may install itself for this long, and a site may wait this long for a host. */
 const PATIENCE_MS = 3 * MINUTE_MS
@@ -104,7 +104,7 @@ function findLaterChange(
 function isOvertaken(view: View, subject: Subject, verification: Verification): boolean {
   if (!isStack(subject))
     return (
-      (subject.trial?.startedClusterMs ?? 0) > verification.startedClusterMs &&
+      getChangedMs(subject) > verification.startedClusterMs &&
       !(wasUndone(subject, verification) && subject.history[0]?.author === '')
     )
   const services = listServices(view, subject)
