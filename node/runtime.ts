@@ -15,7 +15,7 @@ import type { Programs } from '../engine/runtime/programs.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
-import { SwarmError } from '../lib/errors.ts'
+import { refusal } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { emptyNodeDescription, type Listeners, type NodeDescription } from '../proto/gen/objects.ts'
 import type { Resources } from '../proto/gen/types.ts'
@@ -242,8 +242,7 @@ export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>):
     ['reserve-memory', left.memoryBytes],
   ] as const)
     if (rest <= 0)
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `--${flag} leaves nothing for tasks: this machine offers ${has.nanoCpus / 1e9} processors and ${has.memoryBytes} bytes`,
       )
   return left

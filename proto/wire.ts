@@ -10,7 +10,7 @@
  * copies the input once, and large `bytes` fields are views into that copy.
  */
 import protobuf from 'protobufjs/minimal.js'
-import { messageOf, SwarmError } from '../lib/errors.ts'
+import { messageOf, refusal, SwarmError } from '../lib/errors.ts'
 
 /** The maximum depth of nested messages, map entries and packed lists. */
 export const DEPTH_MAX = 64
@@ -235,10 +235,7 @@ export class Writer {
   /** Writes a string. A string with a lone surrogate is refused, because UTF-8 cannot encode it. */
   string(value: string): void {
     if (!value.isWellFormed()) {
-      throw new SwarmError(
-        'invalid-argument',
-        `string ${JSON.stringify(value)} is not Unicode text`,
-      )
+      throw refusal(`string ${JSON.stringify(value)} is not Unicode text`)
     }
     this.#out.string(value)
   }
@@ -519,7 +516,7 @@ function checkSafeInteger(value: number): number {
 }
 
 function tooDeep(): SwarmError {
-  return new SwarmError('invalid-argument', `message nested deeper than ${DEPTH_MAX}`)
+  return refusal(`message nested deeper than ${DEPTH_MAX}`)
 }
 
 function outOfRange(type: string, value: number): SwarmError {

@@ -4,7 +4,7 @@
  */
 
 import { formatCanaryParts } from '../../lib/docker/canary-label.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import {
   at,
   type Json,
@@ -201,10 +201,7 @@ const scaleCommand: CommandSpec = {
     const scale = async (ref: string, replicas: number): Promise<void> => {
       const { id, reply } = await updateService(client, ref, async (spec) => {
         if (!hasReplicas(spec))
-          throw new SwarmError(
-            'invalid-argument',
-            `${ref}: scale can only be used with replicated or replicated-job mode`,
-          )
+          throw refusal(`${ref}: scale can only be used with replicated or replicated-job mode`)
         return { spec: setReplicas(spec, replicas), headers: {} }
       })
       printNotes(world, { Warnings: textsAt(reply, 'Warnings') }, '')

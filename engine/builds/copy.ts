@@ -21,7 +21,7 @@ import {
 import { basename, dirname, join } from 'node:path'
 import { FOLDER_MODE, type ModeChange } from '../../lib/dockerfile/file-mode.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
-import { refusal, SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
@@ -159,7 +159,7 @@ export async function makeFolder(
   const found = await findInRoot(root, path)
   if (found !== undefined) {
     if ((await stat(found)).isDirectory()) return found
-    throw new SwarmError('invalid-argument', `cannot copy to non-directory: ${path}`)
+    throw refusal(`cannot copy to non-directory: ${path}`)
   }
   const folder = join(await makeFolder(root, dirname(path), { owner, mode }), basename(path))
   await mkdir(folder).catch((error: unknown) => {
@@ -180,10 +180,7 @@ async function copyOne(
   const { mode, isOfImage, owner = isOfImage ? undefined : ROOT } = target
   const { mode: ownMode, atimeMs, mtimeMs, uid, gid } = await stat(from)
   if ((await lstat(to).catch(() => undefined))?.isDirectory() === true)
-    throw new SwarmError(
-      'invalid-argument',
-      `cannot replace the folder ${basename(to)} with a file`,
-    )
+    throw refusal(`cannot replace the folder ${basename(to)} with a file`)
   await rm(to, { force: true })
   const newMode = mode?.apply(ownMode, false) ?? ownMode & 0o7777
   // A plain copy would lose the file capabilities of a program.

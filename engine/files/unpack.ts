@@ -17,7 +17,7 @@ import {
   unlink,
   utimes,
 } from 'node:fs/promises'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { readTar, type TarEntry } from '../../lib/io/tar.ts'
 import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
@@ -56,7 +56,7 @@ export async function unpack(
   const { handle } = await openInRoot(root, folder, { isLastFollowed: true })
   try {
     if (!(await handle.stat()).isDirectory())
-      throw new SwarmError('invalid-argument', `extraction point is not a directory: ${folder}`)
+      throw refusal(`extraction point is not a directory: ${folder}`)
   } finally {
     await handle.close()
   }
@@ -120,7 +120,7 @@ async function make(
         await makeHardLink(root, folder, { path, target: entry.target })
         return undefined
       case 'other':
-        throw new SwarmError('invalid-argument', `${entry.name}: devices and pipes are not copied`)
+        throw refusal(`${entry.name}: devices and pipes are not copied`)
       default:
         return entry.kind satisfies never
     }
@@ -229,10 +229,7 @@ async function makeHardLink(
 function splitArchivePath(path: string): readonly string[] {
   const names = namesOf(path)
   if (!names.includes('..')) return names
-  throw new SwarmError(
-    'invalid-argument',
-    `the archive has a path outside the destination: ${path}`,
-  )
+  throw refusal(`the archive has a path outside the destination: ${path}`)
 }
 
 /**

@@ -10,7 +10,7 @@ import { availableParallelism, constants, hostname, machine, totalmem, userInfo 
 import { join } from 'node:path'
 import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
 import { DEFAULT_PATH, DEFAULT_SHELL, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
   decodeTaskStatus,
@@ -389,15 +389,13 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
   ]
   const found = asked.find(([isAsked]) => isAsked)
   if (found !== undefined) {
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `this node runs tasks as plain processes, which cannot have ${found[1]}; ` +
         'place the service on nodes with runtime containerd',
     )
   }
   if (argvOf(spec).length === 0) {
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `this node runs tasks as plain processes and does not read image "${spec.image}": ` +
         'the service must specify a command',
     )
@@ -413,15 +411,13 @@ function listHostPorts(task: Task): readonly PortConfig[] {
   const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
   return ports.map((port) => {
     if (port.address !== '' || port.interface !== '') {
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `this node runs tasks as plain processes: port ${port.targetPort} is open where the process ` +
           'listens; publish it without an address or interface',
       )
     }
     if (port.publishedPort !== 0 && port.publishedPort !== port.targetPort) {
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `this node runs tasks as plain processes: port ${port.targetPort} cannot be published ` +
           `as ${port.publishedPort}; use the same number for the published and target ports`,
       )

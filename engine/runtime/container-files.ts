@@ -3,7 +3,7 @@
  * and data. The container runtime writes the files and mounts them into the container.
  */
 
-import { SwarmError, withErrorContext } from '../../lib/errors.ts'
+import { refusal, SwarmError, withErrorContext } from '../../lib/errors.ts'
 import { decodeLeniently } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -80,8 +80,7 @@ export function listFiles(
     const data = expanded.get(id) ?? content.data
     totalBytes += data.length
     if (totalBytes > FILES_BYTES_MAX)
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `the secrets and configs of the task are larger than ${FILES_BYTES_MAX} bytes in total: mount fewer of them, or use a volume`,
       )
     return { target, uid, gid, mode, data }

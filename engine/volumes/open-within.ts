@@ -5,7 +5,7 @@
  */
 import type { FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { followPath } from '../files/open-in-root.ts'
 
@@ -29,8 +29,7 @@ export async function openWithin(root: string, path: string): Promise<FileHandle
 }
 
 function newEscapeError(root: string, path: string): SwarmError {
-  return new SwarmError(
-    'invalid-argument',
+  return refusal(
     `path concatenation escapes the base directory, base: "${root}", subpath: "${path}"`,
   )
 }

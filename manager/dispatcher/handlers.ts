@@ -10,7 +10,7 @@
 
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { NodeLeave, NodeRegister, StatusReport } from '../../proto/gen/control.ts'
 import type {
@@ -162,8 +162,7 @@ function listPreviousOwners(view: View, { id, description }: Node): readonly Nod
 export const handleStatusReport: Handle<StatusReport> = (view, request, context) => {
   getCallersNode(view, request.nodeId, context)
   if (request.updates.length > STATUS_UPDATES_MAX)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `a report of ${request.updates.length} statuses is more than ${STATUS_UPDATES_MAX}`,
     )
   const changed = new Map<string, Task>()

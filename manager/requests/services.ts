@@ -11,7 +11,7 @@
 
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { ServiceCreate, ServiceRemove, ServiceUpdate } from '../../proto/gen/control.ts'
 import {
@@ -378,8 +378,7 @@ function getService(view: View, id: string): Service {
  */
 function findRegistryAuth(service: Service, from: number): string {
   if (from === 1 && service.previousSpec === undefined)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `service ${service.id} does not have a previous spec to take registry credentials from`,
     )
   const spec = from === 1 ? service.previousSpec : service.spec

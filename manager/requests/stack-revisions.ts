@@ -64,7 +64,7 @@ export function checkServiceList(name: string, services: readonly ServiceSpec[])
   checkStackSize({ ...emptyStack, name, services })
   const seen = new Set<string>()
   for (const spec of services) {
-    const service = spec.annotations?.name ?? ''
+    const service = nameOfSpec(spec)
     if (service !== '' && seen.has(nameKey(service)))
       throw refusal(`stack ${name} lists service ${service} twice: remove or rename one of them`)
     seen.add(nameKey(service))
@@ -84,7 +84,7 @@ export function saveOtherChanges(
   const isFirst = listRevisions(view, name).length === 0
   const changed = new Set(listChangedSince(view, name))
   const [last] = listStackServices(view, name)
-    .filter(({ spec }) => isFirst || changed.has(spec?.annotations?.name ?? ''))
+    .filter(({ spec }) => isFirst || changed.has(nameOfSpec(spec)))
     .flatMap(({ history }) => history.slice(0, 1))
     .sort((left, right) => right.createdMs - left.createdMs)
   const at = { view, now, wallMs: last?.createdMs ?? wallMs, author: last?.author ?? '' }
@@ -151,10 +151,7 @@ export function addRevision(
   const hadFinished = new Map(
     listStackServices(at.view, name)
       .filter(({ id }) => view.services.get(id) === undefined)
-      .map((each) => [
-        each.spec?.annotations?.name ?? '',
-        isOneTime(each, [...at.view.tasks.by('service', each.id)]),
-      ]),
+      .map((each) => [nameOf(each), isOneTime(each, [...at.view.tasks.by('service', each.id)])]),
   )
   const object = { ...stack, specVersions, hadFinished, history: [entry, ...kept] }
   const old = [
@@ -181,7 +178,7 @@ function withFiles(
 /** Returns one text for each service that differs between the revisions. */
 function describeServices(before: Stack | undefined, after: Stack): readonly string[] {
   const byName = (stack: Stack | undefined): ReadonlyMap<string, ServiceSpec> =>
-    new Map(stack?.services.map((spec) => [spec.annotations?.name ?? '', spec]))
+    new Map(stack?.services.map((spec) => [nameOfSpec(spec), spec]))
   const [was, is] = [byName(before), byName(after)]
   return [...new Set([...is.keys(), ...was.keys()])].flatMap((name) => {
     const changes = describeChanges(was.get(name), is.get(name))
@@ -201,10 +198,10 @@ function describeServices(before: Stack | undefined, after: Stack): readonly str
 export function listFormerSpecs(view: View, { name, services }: Stack): readonly ServiceSpec[] {
   const wasOneTime = (spec: ServiceSpec): boolean =>
     listRevisions(view, name).flatMap(
-      ({ hadFinished }) => hadFinished.get(spec.annotations?.name ?? '') ?? [],
+      ({ hadFinished }) => hadFinished.get(nameOfSpec(spec)) ?? [],
     )[0] ?? isOneTime({ ...emptyService, spec }, [])
   return services.flatMap((spec) => {
-    const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
+    const [known] = view.services.by('name', nameKey(nameOfSpec(spec)))
     const runsAtOnce = isJob({ spec }) && !isScheduled({ spec })
     if (known === undefined) return runsAtOnce || wasOneTime(spec) ? [] : [spec]
     const isCancelled = runsAtOnce && isWaiting(known) && !isSameSpec(known.spec, spec)

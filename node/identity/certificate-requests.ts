@@ -4,7 +4,7 @@
  * against the hash in the join token. Only then does it send the token, over a verified connection.
  * This file writes nothing to disk.
  */
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { isValidAt, newClockRefusal, Offers } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { parseJoinToken } from '../../manager/ca/join-token.ts'
@@ -145,8 +145,7 @@ async function fetchRoot(addr: string, digest: string, deadlineMs: number): Prom
         throw new SwarmError('unavailable', `${addr} is not a manager`, { cause })
       })
     if (digestOf(certificatePem) !== digest)
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         `remote CA does not match fingerprint: ${addr} is not a manager of the cluster that the join token belongs to`,
       )
     return certificatePem

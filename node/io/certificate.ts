@@ -4,7 +4,7 @@
  * workers and in the consensus thread. `signer.ts` creates certificates.
  */
 import { createHash, createPublicKey, X509Certificate } from 'node:crypto'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { DIGEST_LENGTH } from '../../manager/ca/join-token.ts'
 
@@ -45,10 +45,7 @@ function claimsOf(parsed: X509Certificate): CertificateClaims {
     clusterId === undefined ||
     (unit !== 'swarm-manager' && unit !== 'swarm-worker')
   )
-    throw new SwarmError(
-      'invalid-argument',
-      'the certificate is not a node certificate: CN, O or OU is missing',
-    )
+    throw refusal('the certificate is not a node certificate: CN, O or OU is missing')
   return {
     nodeId,
     clusterId,

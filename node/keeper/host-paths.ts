@@ -9,7 +9,7 @@
  */
 import { mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 
 /**
  * The kernel's limit on the length of a unix socket path, without the terminating zero byte. The
@@ -76,8 +76,7 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
   const hash = newHostHash(state)
   const run = runDirectory ?? defaultRunDirectory(state, hash)
   if (Buffer.byteLength(join(run, LONGEST_SOCKET_NAME)) > SOCKET_PATH_BYTES_MAX) {
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `the path "${run}" is too long for sockets; set XDG_RUNTIME_DIR or a shorter state directory`,
     )
   }

@@ -2,6 +2,7 @@
 import { isStack, type Subject } from '../../manager/model/history/verification.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
+import { nameOf } from '../../proto/object-name.ts'
 import { type ExpiryAuditOptions, recordOwnAction } from './expiry-audit.ts'
 
 /** Returns the function to call for each applied entry. A snapshot has no `changes`. */
@@ -28,11 +29,7 @@ export function newRollbackAudit(
 function listUndone(subject: Subject) {
   const [kind, name, verifications] = isStack(subject)
     ? ['stack', subject.name, [subject.verification]]
-    : [
-        'service',
-        subject.spec?.annotations?.name ?? '',
-        subject.history.map((each) => each.verification),
-      ]
+    : ['service', nameOf(subject), subject.history.map((each) => each.verification)]
   return verifications.flatMap((each) =>
     each?.rollbackRevision
       ? { key: `${subject.id} ${each.rollbackRevision}`, kind, name, reason: each.reason }

@@ -5,7 +5,7 @@
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { type Address, formatAddress, isUnspecified, parseAddress } from '../io/address.ts'
 
 type Interfaces = ReturnType<typeof networkInterfaces>
@@ -23,7 +23,7 @@ export function resolveAdvertise(
   if (text !== '') {
     const wanted = parseAddress(text, listen.port)
     if (isIP(wanted.host) !== 0 && isUnspecified(wanted.host))
-      throw new SwarmError('invalid-argument', 'advertise address must be a non-zero IP address')
+      throw refusal('advertise address must be a non-zero IP address')
     const host = isIP(wanted.host) === 0 ? addressOfInterface(wanted.host, interfaces) : wanted.host
     return formatAddress({ host, port: wanted.port })
   }
@@ -58,10 +58,7 @@ function addressOfInterface(name: string, interfaces: Interfaces): string {
     (address) => address.family === 'IPv4' || !address.address.startsWith('fe80'),
   )
   if (found === undefined)
-    throw new SwarmError(
-      'invalid-argument',
-      `"${name}" is neither an IP address nor an interface with an IP address`,
-    )
+    throw refusal(`"${name}" is neither an IP address nor an interface with an IP address`)
   return found.address
 }
 

@@ -1,5 +1,5 @@
 /** Parses the rules of `docker run --device-cgroup-rule`, which allow a container to use devices. */
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 
 export type DeviceRule = {
   /** The device type: all (a), block (b) or character (c). */
@@ -15,10 +15,7 @@ export function parseDeviceRule(text: string): DeviceRule {
   const [, type, major = '*', minor = '*', access = ''] =
     /^([abc]) (\d{1,9}|\*):(\d{1,9}|\*) ([rwm]{1,3})$/.exec(text) ?? []
   if (type !== 'a' && type !== 'b' && type !== 'c')
-    throw new SwarmError(
-      'invalid-argument',
-      `invalid device cgroup rule format: '${text}', write it like 'c 7:* rwm'`,
-    )
+    throw refusal(`invalid device cgroup rule format: '${text}', write it like 'c 7:* rwm'`)
   return {
     type,
     access,

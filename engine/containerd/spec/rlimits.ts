@@ -5,7 +5,7 @@
  * lack this capability. The defaults are then capped at the node's limits.
  */
 import { MIB } from '../../../lib/amount.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 import type { Ulimit } from '../../../proto/gen/specs.ts'
 import { NO_LIMIT } from '../../../rules/ulimit.ts'
 import type { OciRlimit } from './oci.ts'
@@ -100,8 +100,7 @@ export function listRlimits(
       return { type, soft: Math.min(soft, ceiling), hard: Math.min(hard, ceiling) }
     const wanted = { type, soft: toLimit(ulimit.soft), hard: toLimit(ulimit.hard) }
     if (wanted.hard <= ceiling) return wanted
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `ulimit ${ulimit.name}=${ulimit.soft}:${ulimit.hard} exceeds the maximum that this host allows, ${ceiling}`,
     )
   })

@@ -7,7 +7,7 @@
 
 import { NANO_CPUS_PER_CPU } from '../../../lib/amount.ts'
 import { DEFAULT_PATH } from '../../../lib/docker/defaults.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { CGROUP_ROOT, RESOLV_CONF } from '../../../lib/linux-paths.ts'
 import type { ContainerSpec, ResourceRequirements, TaskSpec } from '../../../proto/gen/specs.ts'
 import { emptyStandaloneOptions, type StandaloneOptions } from '../../../proto/gen/standalone.ts'
@@ -145,8 +145,7 @@ export function newSpec(input: SpecInput): OciSpec {
   const { annotations, maskedPaths, readonlyPaths } = input.standalone ?? emptyStandaloneOptions
   const reserved = [...annotations.keys()].find((name) => !isPlainAnnotation(name))
   if (reserved !== undefined)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `annotation "${reserved}" is reserved for the container runtime: use another name`,
     )
   const isUnconfined = privileged || container.apparmorDisabled
@@ -221,8 +220,7 @@ function listArguments(container: ContainerSpec, image: ImageConfig): readonly s
   const command = container.args.length > 0 || replaced ? container.args : image.command
   const words = [...entrypoint, ...command]
   if (words.length > 0) return words
-  throw new SwarmError(
-    'invalid-argument',
+  throw refusal(
     `no command specified: image "${container.image}" has no default command, specify one`,
   )
 }

@@ -4,7 +4,7 @@
  */
 
 import { parseRegistryAuth } from '../../../lib/docker/registry-auth.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 import { integerAt, objectsAt, parseJsonObject, textAt } from '../../../lib/json/json.ts'
 import type { FoundImage, SearchRequest } from '../../runtime/node-image.ts'
 import type { Registry } from './registry.ts'
@@ -16,10 +16,7 @@ export async function searchImages(
   { term, limit, registryAuth }: SearchRequest,
 ): Promise<readonly FoundImage[]> {
   if (term.includes('://'))
-    throw new SwarmError(
-      'invalid-argument',
-      `invalid repository name: repository name (${term}) should not have a scheme`,
-    )
+    throw refusal(`invalid repository name: repository name (${term}) should not have a scheme`)
   const [first = '', ...rest] = term.split('/')
   const isHost = rest.length > 0 && (/[.:]/.test(first) || first === 'localhost')
   const name = isHost ? rest.join('/') : term.replace(/^library\//, '')

@@ -3,7 +3,7 @@
  * addresses on local networks, and `swarm-networks.ts` gets the others from the managers.
  */
 
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { emptyTask } from '../../../proto/gen/objects.ts'
 import { emptyStandaloneOptions, type StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import { DEFAULT_NETWORK } from '../../runtime/container-interface.ts'
@@ -44,8 +44,7 @@ function addEndpoint(
     awaitedAs === undefined ? entry.container : withNetworkId(entry.container, awaitedAs, networkId)
   const { network, onBridge } = getOptions(entry)
   if (network !== 'bridge')
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'container sharing network namespace with another container or host cannot be connected to any other network',
     )
   if (isActive(entry) && (networkId === DEFAULT_NETWORK ? onBridge : isOn(container, networkId)))

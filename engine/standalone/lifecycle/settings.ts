@@ -1,7 +1,7 @@
 /** The rules for creating a container's record, and for changing its name and its settings. */
 
 import { isEqual } from '../../../lib/equal.ts'
-import { SwarmError, withErrorContext } from '../../../lib/errors.ts'
+import { refusal, withErrorContext } from '../../../lib/errors.ts'
 import { emptyTask } from '../../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import { isOnSwarm, withJoinedNetworks } from '../model/attachments.ts'
@@ -61,13 +61,8 @@ export function rename(table: Table, entry: Entry, given: string): Plan {
   refuseRemoved(entry)
   const name = given.replace(/^\//, '')
   const { name: oldName, task = emptyTask } = entry.container
-  if (name === '')
-    throw new SwarmError('invalid-argument', 'Neither old nor new names may be empty')
-  if (name === oldName)
-    throw new SwarmError(
-      'invalid-argument',
-      'Renaming a container with the same name as its current name',
-    )
+  if (name === '') throw refusal('Neither old nor new names may be empty')
+  if (name === oldName) throw refusal('Renaming a container with the same name as its current name')
   withErrorContext('Error when allocating new name', () => refuseName(table, name))
   const serviceAnnotations = { name, labels: new Map<string, string>() }
   const renamed = { ...entry.container, name, task: { ...task, serviceAnnotations } }
@@ -104,10 +99,7 @@ export function update(
   // runc cannot change the per-device I/O limits of a running container. It applies them only at
   // startup.
   if (hasProcess(entry) && !isEqual(before.resources?.blockLimits, options.resources?.blockLimits))
-    throw new SwarmError(
-      'invalid-argument',
-      'the block device limits of a running container cannot change: stop it first',
-    )
+    throw refusal('the block device limits of a running container cannot change: stop it first')
   const task = { ...emptyTask, ...container.task, spec: { ...spec, resources } }
   return [
     call({ kind: 'update', task, options }),
@@ -118,10 +110,7 @@ export function update(
 
 function refuseName(table: Table, name: string): void {
   if (!NAME.test(name))
-    throw new SwarmError(
-      'invalid-argument',
-      `Invalid container name (${name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed`,
-    )
+    throw refusal(`Invalid container name (${name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed`)
   if (!table.listPlanned().some((container) => container.name === name)) return
   const id = table.list().find((container) => container.name === name)?.id ?? ''
   throw newConflict(

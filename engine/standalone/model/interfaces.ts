@@ -4,7 +4,7 @@
  */
 
 import { withoutPrefixLength } from '../../../lib/cidr.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { findMacOwner, macOf } from '../../../lib/mac.ts'
 import { emptyTask, type Network, type NetworkAddress } from '../../../proto/gen/objects.ts'
 import {
@@ -43,8 +43,7 @@ export function withSettings(
     if (settings === undefined) return container
     const isChanged = settings.macAddress !== interfaces.get(networkId)?.macAddress
     if (isChanged && isAlive(statusOf(container)))
-      throw new SwarmError(
-        'invalid-argument',
+      throw refusal(
         'a running container cannot get another MAC address on the default network: stop it first',
       )
   }
@@ -60,8 +59,7 @@ export function withSettings(
 export function checkSettings({ spec }: Network, settings: InterfaceSettings | undefined): void {
   if (settings === undefined || spec?.driver === 'macvlan' || findNetworkPlugin(spec)) return
   if (settings.macAddress === SEGMENT_MAC)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       `MAC address ${SEGMENT_MAC} belongs to the gateway of the network: choose another one`,
     )
   const ipv6 = settings.linkLocalAddresses.find((address) => address.includes(':'))

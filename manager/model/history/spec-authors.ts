@@ -11,6 +11,7 @@ import {
   type Stack,
 } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
 import type { View } from '../../store/view.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { inferWriter, listLimited, type Writer } from '../stack-settings/writers.ts'
@@ -26,10 +27,7 @@ export function readSpecAuthors(view: View, { history }: Service, version: numbe
 export function readStackAuthors(view: View, stack: Stack): ReadonlyMap<string, SpecAuthors> {
   const inferred = inferAuthors(view, stack.history[0]?.author)
   return new Map(
-    stack.services.map((spec, at) => [
-      spec.annotations?.name ?? '',
-      stack.specAuthors[at] ?? inferred,
-    ]),
+    stack.services.map((spec, at) => [nameOfSpec(spec), stack.specAuthors[at] ?? inferred]),
   )
 }
 

@@ -8,6 +8,7 @@ import {
   type RevisionResult,
   type Stack,
 } from '../../../proto/gen/objects.ts'
+import { nameOf, nameOfSpec } from '../../../proto/object-name.ts'
 import { nameKey } from '../../store/schema.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
@@ -33,9 +34,7 @@ export function findRollbackTarget(at: Moment, name: string): number | undefined
   // If a change outside of a deployment broke the stack, the newest revision repairs it.
   const changed = new Set(listChangedSince(at.view, name))
   const isBrokenSince = listStackServices(at.view, name).some(
-    (service) =>
-      changed.has(service.spec?.annotations?.name ?? '') &&
-      judgeService(at, service) !== 'succeeded',
+    (service) => changed.has(nameOf(service)) && judgeService(at, service) !== 'succeeded',
   )
   return findLastGood(listStackHistory(at, name).slice(isBrokenSince ? 0 : 1))?.number
 }
@@ -53,7 +52,7 @@ function judgeRevision(at: Moment, stack: Stack): RevisionResult {
   const { services, specVersions, verification } = stack
   if (isStillFailed(at, verification, listServices(at.view, stack))) return 'failed'
   const results = services.map((spec, index) => {
-    const [service] = at.view.services.by('name', nameKey(spec.annotations?.name ?? ''))
+    const [service] = at.view.services.by('name', nameKey(nameOfSpec(spec)))
     if (service === undefined) return 'unknown'
     if (!replacesTasks({ ...service, spec }, service)) return judgeService(at, service)
     return service.history.find(({ number }) => number === specVersions[index])?.result ?? 'unknown'

@@ -4,7 +4,7 @@
  * (`node/identity/key-vault.ts`).
  */
 import { KEY_BYTES } from '../../../lib/crypto.ts'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/random.ts'
 import type { View } from '../../store/view.ts'
 
@@ -30,8 +30,7 @@ export function formatUnlockKey(key: Uint8Array): string {
 export function parseUnlockKey(text: string): Uint8Array {
   const encoded = /^SWMKEY-1-([A-Za-z0-9+/]{43})$/.exec(text.trim())?.[1]
   if (encoded === undefined)
-    throw new SwarmError(
-      'invalid-argument',
+    throw refusal(
       'invalid unlock key: print the right one with "tsswarm swarm unlock-key" on a manager that is not locked',
     )
   return Uint8Array.from(atob(encoded), (letter) => letter.charCodeAt(0))

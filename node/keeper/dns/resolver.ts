@@ -9,7 +9,7 @@
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Worker } from 'node:worker_threads'
-import { SwarmError } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { findJsonFile } from '../../../lib/io/json-file.ts'
 import { readText } from '../../../lib/io/read-text.ts'
 import { replaceFile } from '../../../lib/io/safe-file.ts'
@@ -86,11 +86,7 @@ export class Resolver {
       this.#loads.push(resolve)
       thread.postMessage('load')
     })
-    if (error !== undefined)
-      throw new SwarmError(
-        'invalid-argument',
-        `the name server could not load its records: ${error}`,
-      )
+    if (error !== undefined) throw refusal(`the name server could not load its records: ${error}`)
   }
 
   /**
