@@ -59,10 +59,8 @@ function findUnfinished(world: World, view: View, volume: SwarmVolume): string |
   const expired = copies.filter(
     ({ untilMs = Infinity, isDiscarded }) => untilMs <= view.timeMs && (mayExpire || isDiscarded),
   )
-  // The same holds for the snapshot of a standby that was dropped.
   const mustStay = (id: string): boolean =>
-    !isForgotten &&
-    !isUp(view, nodeId) &&
+    isHomeAway(view, volume) &&
     (view.nodes.get(id)?.description?.volumeSupport?.copies ?? []).some(
       ({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id,
     )
@@ -174,6 +172,11 @@ function suitsUsers(view: View, volumes: readonly SwarmVolume[], node: Node): bo
 }
 
 /** Finds files that take up room on a host, although the managers do not list them. */
+/** A standby that was dropped keeps its snapshot meanwhile, because that may be the last copy. */
+function isHomeAway(view: View, { isForgotten, nodeId }: SwarmVolume): boolean {
+  return !isForgotten && !isUp(view, nodeId)
+}
+
 function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): string | undefined {
   const isOn = (each: { readonly nodeId: string }): boolean => each.nodeId === nodeId
   for (const volume of view.volumes.list()) {
@@ -188,7 +191,9 @@ function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): str
     // A move that waits for its disruption budget keeps what it has copied so far.
     if (standbys.some(isOn) || (operation && isOn(operation))) continue
     if (disk.staged.has(id)) return `staged files of volume ${id}`
-    if (!isOn(volume) && disk.listSnapshots(id).length > 0) return `snapshots of volume ${id}`
+    const mayBeLast = volume.untidyNodeIds.includes(nodeId) && isHomeAway(view, volume)
+    if (!isOn(volume) && !mayBeLast && disk.listSnapshots(id).length > 0)
+      return `snapshots of volume ${id}`
   }
   return undefined
 }
