@@ -19,7 +19,6 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import type { Kind } from './checkers/history.ts'
-import { mayRollBack } from './checkers/updates.ts'
 import { bringIn } from './operator.ts'
 import type { SimNode } from './sim-node.ts'
 import { AutoscaleWorkload } from './workload/autoscaling.ts'
@@ -298,7 +297,6 @@ export class Workload {
           },
         },
         seen: { id: service.id, version },
-        rollsBack: mayRollBack(given),
       },
       () => {
         if (isUpdating(service)) this.#world.reached(edit === scale ? 'O3' : 'O1')

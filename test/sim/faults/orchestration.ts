@@ -175,7 +175,6 @@ function beginUpdate(context: FaultContext): Service | undefined {
     request: { kind: 'update', from, to },
     body: { kind: 'serviceUpdate', serviceUpdate: { ...emptyServiceUpdate, ...seen, spec } },
     seen,
-    rollsBack: spec.update?.failureAction === 'rollback',
   })
   return service
 }

@@ -14,6 +14,7 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { Answer, Kind, Request } from '../checkers/history.ts'
 import { countDone } from '../checkers/jobs.ts'
+import { mayRollBack } from '../checkers/updates.ts'
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
 import { labelOf } from './specs.ts'
@@ -39,8 +40,6 @@ export type Write = {
    * object.
    */
   readonly seen: { readonly id: string; readonly version: number } | undefined
-  /** Whether the cluster may roll back this update automatically after too many failures. */
-  readonly rollsBack?: boolean
   /** Called if the request was refused or its outcome is unknown. */
   readonly onRefused?: (error: SwarmError) => void
 }
@@ -79,9 +78,9 @@ export class Client {
       `client asks ${at.id} to ${request.kind} ${kind} ${name} ${targetOf(request)}`,
     )
     const { history } = this.#world
-    if (write.rollsBack === true && 'to' in request) history.rollsBack.add(request.to)
     const spec = findServiceSpec(write.body)
     if (spec !== undefined) this.#world.checkers.asks(spec)
+    if (spec && mayRollBack(spec) && 'to' in request) history.rollsBack.add(request.to)
     const call = history.begin(kind, name, request)
     at.write({ caller: localCaller, body: write.body }, false, (outcome) => {
       const answer = answerOf(outcome)
