@@ -517,3 +517,19 @@ describe('settings', () => {
     expect([...swarm.view.volumes.list()]).toEqual([])
   })
 })
+
+test('a replacement does not start beside the task that has outlived the loss of its home', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('app')
+  const before = swarm.running('app').map(({ id }) => id)
+  const { nodeId } = swarm.volume()
+  swarm.turn(nodeId, 'down')
+  swarm.pass(20_000)
+
+  swarm.turn(nodeId, 'ready')
+
+  for (const ms of [1_000, 10_000]) {
+    swarm.pass(ms)
+    expect(swarm.running('app').map(({ id }) => id)).toEqual(before)
+  }
+})

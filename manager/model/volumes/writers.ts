@@ -59,7 +59,8 @@ export class Writers {
       const limit = this.#findLimit(task, name)
       return limit === undefined ? [] : [newTest(this.#view, this.#getContest(name), task, limit)]
     })
-    return (nodeId) => tests.map((test) => test(nodeId)).find(Boolean)
+    const all = [...tests, (nodeId: string) => findReturning(this.#view, task, nodeId)]
+    return (nodeId) => all.map((test) => test(nodeId)).find(Boolean)
   }
 
   place(task: Task, nodeId: string): void {
@@ -88,6 +89,20 @@ export class Writers {
       newContest(this.#view, name, this.#placed),
     )
   }
+}
+
+/** The task of a node that was down runs on until the managers choose it or its replacement. */
+function findReturning(view: View, task: Task, nodeId: string): string | undefined {
+  const names = listWritten(task)
+  const isWriting = (other: Task): boolean =>
+    other.nodeId === nodeId &&
+    other.lostClusterMs > 0 &&
+    isWanted(other.desiredState) &&
+    !isDead(other) &&
+    listWritten(other).some((name) => names.includes(name))
+  return isNodeUp(view, nodeId) && [...view.tasks.by('slot', slotKey(task) ?? '')].some(isWriting)
+    ? 'its earlier task has returned with its node, and may still write to its volumes'
+    : undefined
 }
 
 function newContest(view: View, name: string, placed: readonly Task[]): Contest {
