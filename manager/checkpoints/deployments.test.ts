@@ -9,6 +9,7 @@ import { UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
 import { CheckpointSwarm, type Services, SUPPORT } from '../../test/checkpoint-swarm.ts'
 import { findPointAt, getDeployedWallMs } from '../model/checkpoints/revisions.ts'
 import { getMethod } from '../model/checkpoints/sets.ts'
+import { listStackHistory } from '../model/history/stack-history.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { judgeServices } from '../model/survival/survival.ts'
 
@@ -71,6 +72,26 @@ test('after retries, the advised point is the one before the first try', async (
   )
 })
 
+test('a job that is retried without end fails its deployment, and is not run by the rollback', () => {
+  const services = {
+    ...SHOP,
+    migrate: { mode: 'job', task: { restart: { condition: 'any' } } },
+  } as const
+  const swarm = new CheckpointSwarm().protect().open(services)
+  swarm.exit('shop_migrate', 'complete')
+  swarm.pass(MINUTE_MS)
+
+  swarm.deploy('v2', services)
+  for (let seconds = 0; seconds < 400; seconds += 10) {
+    swarm.pass(10_000)
+    const [job] = swarm.view.services.by('name', 'shop_migrate')
+    if (job && swarm.running('shop_migrate').length > 0) swarm.exit('shop_migrate')
+  }
+
+  expect(listRevisions(swarm.view, 'shop')[1]?.verification?.reason).toContain('keeps failing')
+  expect(swarm.starts.filter((each) => each.startsWith('migrate v1'))).toEqual([])
+})
+
 test('the way back is named after any new image has written to a volume', () => {
   const swarm = new CheckpointSwarm().protect().open({ web: {} })
 
@@ -115,6 +136,17 @@ describe.each(['none', 'on-failure'] as const)(
       expect(listRevisions(swarm.view, 'shop')[0]?.verification?.state).toBe('passed')
     })
 
+    test('passes an update, however fast it ends', () => {
+      const swarm = open()
+      swarm.deploy('v2', services)
+      finish(swarm)
+
+      expect(listRevisions(swarm.view, 'shop')[0]).toMatchObject({
+        revision: 2,
+        verification: { state: 'passed' },
+      })
+    })
+
     test('runs no more after a failure, nor if the restored file is deployed', () => {
       const swarm = open()
       swarm.deploy('v2', services)
@@ -125,6 +157,7 @@ describe.each(['none', 'on-failure'] as const)(
       swarm.pass(MINUTE_MS)
 
       expect(listRuns(swarm)).toEqual(['v2'])
+      expect(listStackHistory(swarm, 'shop')[0]?.result).toBe('succeeded')
       expect(swarm.service('shop_web').spec?.task?.container?.image).toBe('v1')
     })
 

@@ -14,6 +14,7 @@ import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
+import { hasDoneItsWork } from '../model/history/one-time.ts'
 import { FAILED_TASKS_MAX } from '../model/object-size.ts'
 import { getState, isExcusedFailure, wasEnforced } from '../model/task.ts'
 import type { SlotWork } from './slot-work.ts'
@@ -55,7 +56,10 @@ export function countFailures(
   const isNew = (task: Task): boolean =>
     !known.has(task.id) && isFailure(task, config) && !isBefore(task)
   const failed = works.flatMap(({ made, slot, hopeless }) => [
-    ...made.filter((task) => isNew(task) && !isExcusedFailure(task, slot.tasks)),
+    ...made.filter(
+      (task) =>
+        isNew(task) && !isExcusedFailure(task, slot.tasks) && !hasDoneItsWork(task, slot.tasks),
+    ),
     ...(hopeless === undefined || known.has(hopeless.id) ? [] : [hopeless]),
   ])
   const last = failed.at(-1)

@@ -52,7 +52,7 @@ import {
   listStackServices,
   withoutBuild,
 } from '../model/stacks.ts'
-import { startOf, statusOf } from '../model/start-order.ts'
+import { replacesTasks, startOf, statusOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
 import { Draft, viewAfter } from '../store/draft.ts'
@@ -289,6 +289,7 @@ function withSpec(at: Moment, service: Service, spec: ServiceSpec): Service {
     ...startOf(service, updated),
     updateStatus: statusOf(service, updated),
     autoscaling: autoscalingOf(service, spec),
+    sparedTask: replacesTasks(service, updated) ? undefined : service.sparedTask,
   }
   return { ...after, canary: continueCanary(service, after) }
 }

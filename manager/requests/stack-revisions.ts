@@ -20,7 +20,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { nameOf, nameOfSpec } from '../../proto/object-name.ts'
-import { isWanted } from '../../proto/task-state.ts'
+import { isActive, isWanted } from '../../proto/task-state.ts'
 import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
@@ -40,6 +40,7 @@ import {
   withoutCredentials,
 } from '../model/stacks.ts'
 import { isWaiting } from '../model/start-order.ts'
+import { getState } from '../model/task.ts'
 import type { Draft } from '../store/draft.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -194,6 +195,7 @@ function describeServices(before: Stack | undefined, after: Stack): readonly str
  * A rollback must not start jobs, so the result omits:
  * - removed jobs and one-time services, which would run when recreated
  * - changed jobs that are still waiting for their dependencies, because a rollback ends the wait
+ * - changed jobs that may still be retried, because the retry would run the restored version
  */
 export function listFormerSpecs(view: View, { name, services }: Stack): readonly ServiceSpec[] {
   const wasOneTime = (spec: ServiceSpec): boolean =>
@@ -204,13 +206,21 @@ export function listFormerSpecs(view: View, { name, services }: Stack): readonly
     const [known] = view.services.by('name', nameKey(nameOfSpec(spec)))
     const runsAtOnce = isJob({ spec }) && !isScheduled({ spec })
     if (known === undefined) return runsAtOnce || wasOneTime(spec) ? [] : [spec]
-    const isCancelled = runsAtOnce && isWaiting(known) && !isSameSpec(known.spec, spec)
+    const isCancelled =
+      runsAtOnce && (isWaiting(known) || mayRetry(view, known)) && !isSameSpec(known.spec, spec)
     if (isCancelled) return []
     if (runsAgain(view, known, spec)) return [toIdleSpec(view, known, spec)]
     if (registryOf(spec) !== registryOf(known.spec)) return [spec]
     const present = known.spec?.task?.container?.registryAuth ?? ''
     return [withRegistryAuth(withoutCredentials(spec), present)]
   })
+}
+
+function mayRetry(view: View, { id }: Service): boolean {
+  return [...view.tasks.by('service', id)].some(
+    (task) =>
+      isActive(task.desiredState, getState(task)) && task.spec?.restart?.condition !== 'none',
+  )
 }
 
 /** A one-time service keeps its present spec. If that could still run, it gets no replicas. */

@@ -638,12 +638,10 @@ function deployService(
     ? spec
     : keepInheritedReach(known.spec, keepFollowedImage(known, spec), true)
   const asked = keepForceUpdate(known, keepDigest(known, newest))
-  const { service, spec: kept } = isRollback
-    ? { service: known, spec: asked }
-    : resume(known, asked)
+  const kept = isRollback ? asked : resume(known, asked)
   const keepsJob = !hasJobFailed(view, known)
   const canary = isRollback ? NO_CANARY : ''
-  const change = { service, spec: kept, keepsJob, hasCredentials: isRollback, canary }
+  const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
   const changes = changeSpec(others, change, context)
   const action = changes.length === 0 ? 'none' : 'update'
   return { changes, outcome: outcomeOf('service', name, known.id, action) }

@@ -22,6 +22,8 @@ const SETTLE_MS = 2 * SECOND_MS
 const START_MS = 10 * MINUTE_MS
 /** A new service often crashes once or twice until its database is up. */
 const FAILURES_MAX = 3
+/** A job without a limit of attempts may fail for this long, because it may wait for its database. */
+const RETRIES_MS = 3 * MINUTE_MS
 /** An atomic deployment waits only this long for a task that reports why it cannot start. */
 const STUCK_MS = 30 * SECOND_MS
 
@@ -155,6 +157,10 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   if (isJob(service)) {
     if (hasJobFailed(view, service)) return newFailure(at, service, run, 'has failed')
     if (judgeTasks(at, service) === 'succeeded') return DONE
+    const failed = listFailures(at, service, run)
+    const isEndless = !service.spec?.task?.restart?.maxAttempts && failed.length >= FAILURES_MAX
+    if (isEndless && now >= Math.max(run.startedClusterMs, getReleasedMs(at, service)) + RETRIES_MS)
+      return newFailure(at, service, run, 'keeps failing')
     const isRunning = tasks.some((task) => getState(task) === 'running')
     return isRunning ? { kind: 'busy', text: 'is running' } : starting
   }

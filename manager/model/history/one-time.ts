@@ -29,6 +29,14 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   return condition === 'none' || tasks.some(isComplete)
 }
 
+/** Returns whether the task has ended as it should: with 0, in a slot whose last task ended by itself too. */
+export function hasDoneItsWork(task: Task, slot: readonly Task[]): boolean {
+  const before = slot.find(({ id }) => id === task.replaces)
+  const hadEnded =
+    before !== undefined && ['complete', 'failed', 'rejected'].includes(getState(before))
+  return hadEnded && isComplete(task) && (task.spec?.restart?.condition ?? 'any') !== 'any'
+}
+
 /** Returns whether going back to this spec would run a one-time service again. */
 export function runsAgain(view: View, service: Service, spec: ServiceSpec): boolean {
   const former = { ...service, spec, specVersion: 0 }
@@ -41,17 +49,11 @@ export function runsAgain(view: View, service: Service, spec: ServiceSpec): bool
  * Prepares the deployment of a service that a rollback has spared, as if that had restored its spec.
  * The restored spec does not run. Any other one does, even if the service still has it.
  */
-export function resume(
-  service: Service,
-  spec: ServiceSpec,
-): { readonly service: Service; readonly spec: ServiceSpec } {
-  const { sparedTask, spec: present = spec } = service
-  if (sparedTask === undefined || spec.task === undefined) return { service, spec }
+export function resume({ sparedTask, spec: present }: Service, spec: ServiceSpec): ServiceSpec {
+  if (sparedTask === undefined || spec.task === undefined) return spec
   const { forceUpdate } = spec.task
-  if (isSameSpec(spec, { ...spec, task: { ...sparedTask, forceUpdate } }))
-    return { service, spec: present }
-  const task = { ...spec.task, forceUpdate: forceUpdate + 1 }
-  return { service: { ...service, sparedTask: undefined }, spec: { ...spec, task } }
+  if (isSameSpec(spec, { ...spec, task: { ...sparedTask, forceUpdate } })) return present ?? spec
+  return { ...spec, task: { ...spec.task, forceUpdate: forceUpdate + 1 } }
 }
 
 function isComplete(task: Task): boolean {

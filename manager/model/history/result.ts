@@ -43,6 +43,8 @@ type Evidence = {
 
 /** Returns the result that the service's current version has at this moment. */
 export function judgeService(at: Moment, service: Service): RevisionResult {
+  // A rollback has spared it another run, so its last one says nothing about the restored version.
+  if (service.sparedTask !== undefined) return 'succeeded'
   const verification = findWatch(at.view, service)
   const isBlamed = [service.id, ''].includes(verification?.culpritId ?? '')
   if (isBlamed && isStillFailed(at, verification, [service])) return 'failed'

@@ -262,6 +262,14 @@ function* checkCounted({ before, after }: Step, { before: was, after: task }: Ta
   // A task does not count as a failure of the update if it exited while its daemon or host was
   // down. Neither does a task that its agent stopped after losing contact with the managers.
   if (!hasEnded || status?.unseen === true || status?.fenced === true) return
+  // A one-time service is meant to end with 0. Its last task was no server, because it ended by itself.
+  const last = before.tasks.get(task.replaces) ?? after.tasks.get(task.replaces)
+  const isOneTime =
+    (task.spec?.restart?.condition ?? 'any') !== 'any' &&
+    [last && stateOf(last), after.tasks.get(task.replaces)?.status?.state].some((state) =>
+      ['complete', 'failed', 'rejected'].includes(state ?? ''),
+    )
+  if (isOneTime && stateOf(task) === 'complete') return
   if (runningClusterMs > 0 && endedClusterMs - runningClusterMs > monitorOf(configOf(service)))
     return
   if (service.updateStatus?.failedTaskIds.includes(task.id) !== true)
