@@ -4,7 +4,7 @@
  * The command that npm installs. On Linux, the two lines above start the script `tsswarm`, which
  * needs no `node` in PATH. Other systems give this file to Node.js (docs/contributing/clients.md).
  * It then runs the CLI in this process, from the cache that `start-cache.ts` builds. On Linux, it
- * leaves the daemon, a checkout and an old Node.js to the script.
+ * leaves the daemon and a checkout to the script.
  */
 const { accessSync, constants, mkdirSync, readFileSync, statSync } = require('node:fs')
 const { basename, dirname, join } = require('node:path')
@@ -21,16 +21,8 @@ function fail(message) {
 }
 
 function runScript() {
-  const script = [join(__dirname, 'tsswarm'), ...args]
   process.removeAllListeners('warning')
-  process.execve?.('/bin/sh', ['sh', ...script], process.env)
-  const child = require('node:child_process').spawn('/bin/sh', script, { stdio: 'inherit' })
-  // A terminal sends Ctrl-C to both processes.
-  process.on('SIGINT', () => require('node:tty').isatty(2) || child.kill('SIGINT'))
-  for (const name of ['SIGTERM', 'SIGHUP']) process.on(name, () => child.kill(name))
-  child.on('exit', (code, name) =>
-    process.exit(code ?? 128 + require('node:os').constants.signals[name]),
-  )
+  process.execve('/bin/sh', ['sh', join(__dirname, 'tsswarm'), ...args], process.env)
 }
 
 /** npm replaces all of a package's folders, so the age of one of them stands for all sources. */
@@ -92,7 +84,7 @@ function runCli() {
   require(process.argv[1])
 }
 
-if (process.platform === 'linux' && (isOld || isForHost || !isPackage)) runScript()
-else if (isOld) fail(`Node.js 26 or later is needed, and this is ${process.version}: update it`)
+if (isOld) fail(`Node.js 26 or later is needed, and this is ${process.version}: update it`)
+else if (process.platform === 'linux' && (isForHost || !isPackage)) runScript()
 else if (isForHost) fail("only Linux can run the daemon: set up a host with 'tsswarm machine add'")
 else void runCli()

@@ -2,7 +2,6 @@
  * Judges each place in which a service keeps data. `copies.ts` and `backups.ts` judge the volumes
  * that have a home.
  */
-import { cleanPath } from '../../../lib/compose/host-path.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
@@ -16,7 +15,7 @@ import { nameOfNode } from '../node.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { findDatabaseAt, findDatabaseByPath, findWriterLimit } from '../volumes/databases.ts'
 import { findVolume, listMounted, mounterOf } from '../volumes/homes.ts'
-import { isLeftOutOnPurpose } from '../volumes/missed-paths.ts'
+import { clean, isLeftOutOnPurpose } from '../volumes/missed-paths.ts'
 import { isShared } from '../volumes/placement.ts'
 import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeHome } from './copies.ts'
@@ -231,8 +230,4 @@ function judgeRedis(service: Service, { name, database }: SwarmVolume): readonly
       note: `Redis syncs each write only with "--appendonly yes --appendfsync always". By default it saves at least once an hour.`,
     },
   ]
-}
-
-function clean(path: string): string {
-  return cleanPath(`/${path}`)
 }

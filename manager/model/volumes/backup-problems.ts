@@ -126,6 +126,6 @@ export function listMisplaced(
   return [isOwn ? found : { ...found, severity: 'warning' }]
 }
 
-function problem(message: string, advice: string): Found {
+export function problem(message: string, advice: string): Found {
   return { severity: 'problem', message, advice, stopsTasks: false }
 }

@@ -102,6 +102,6 @@ function startOf({ status }: Task): number {
   return status?.container?.startedMs ?? 0
 }
 
-function clean(path: string): string {
+export function clean(path: string): string {
   return cleanPath(`/${path}`)
 }

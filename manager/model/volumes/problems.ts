@@ -24,7 +24,7 @@ import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
-import { BACKUP_CHECKS } from './backup-problems.ts'
+import { BACKUP_CHECKS, problem } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
 import { isInDoubt, isRemoved, isSetBack, listAdoptableCopies } from './copies.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
@@ -597,10 +597,6 @@ function names(message: string | undefined, name: string): boolean {
 
 function formatAge(ms: number): string {
   return formatMilliseconds(Math.max(0, Math.floor(ms / SECOND_MS)) * SECOND_MS)
-}
-
-function problem(message: string, advice: string): VolumeProblem {
-  return { severity: 'problem', message, advice, stopsTasks: false }
 }
 
 function stoppage(message: string, advice: string): VolumeProblem {

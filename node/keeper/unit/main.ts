@@ -27,6 +27,3 @@ process.execve?.(
   ],
   { ...process.env, ...KEEPER_ENVIRONMENT },
 )
-// `execve` replaces this process with another program. The next line is only reached if the system
-// does not support `execve`.
-throw new Error('this system does not support execve: let the daemon start its keeper')
