@@ -134,6 +134,15 @@ test('a time after a restore gets the restored backup, or nothing if that is gon
   await expect(plan(swarm, wish)).rejects.toThrow('has no checkpoint or backup from before')
 })
 
+test('a point from before an adoption is not said to lose only the latest writes', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2')
+  const outcomes = [{ ...emptyVolumeOutcome, kind: 'adopt', endedWallMs: swarm.wallMs } as const]
+  swarm.write([{ kind: 'update', table: 'volumes', object: { ...swarm.volume(), outcomes } }])
+
+  expect((await plan(swarm)).Effects.join()).toMatch(/before its data was replaced.*loses all/)
+})
+
 test('without the revision of a point, the advice has the command with its id', async () => {
   const swarm = new CheckpointSwarm().protect().open()
   swarm.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })

@@ -373,7 +373,14 @@ function describeServices(
 
 function describeChoice({ volume, ids, wallMs, asOfWallMs }: Choice, nowMs: number): string {
   const source = ids.Backup === undefined ? 'checkpoint' : 'backup'
-  return `Volume ${volume.name} goes back to its ${source} of ${formatSecond(asOfWallMs)}. It loses the writes of the last ${formatLoss(Math.max(0, nowMs - wallMs))}.`
+  const replaced = volume.outcomes.findLast(
+    ({ kind, error, endedWallMs }) =>
+      ['adopt', 'restore'].includes(kind) && !error && endedWallMs > wallMs,
+  )
+  const loss = replaced
+    ? `That is from before its data was replaced at ${formatSecond(replaced.endedWallMs)}, so it loses all that it got then and since`
+    : `It loses the writes of the last ${formatLoss(Math.max(0, nowMs - wallMs))}`
+  return `Volume ${volume.name} goes back to its ${source} of ${formatSecond(asOfWallMs)}. ${loss}.`
 }
 
 function describeUndo(view: View, choices: readonly Choice[]): string {
