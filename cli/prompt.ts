@@ -31,7 +31,9 @@ export class Prompt {
       if (lines.length > index + 1) return line
       const next = await this.#input.next()
       if (next.done) return line
-      this.#chunks.push(Buffer.from(next.value))
+      // Enter is CR in a hidden answer and LF in another. The two must not merge into one line end.
+      const isSplit = this.#world.isStdinTty && this.#chunks.at(-1)?.at(-1) === 0x0d
+      this.#chunks.push(Buffer.from(isSplit ? '\n' : ''), Buffer.from(next.value))
     }
   }
 
