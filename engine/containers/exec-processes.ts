@@ -13,7 +13,7 @@ import {
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { SIGKILL } from '../../rules/signal.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
-import { encodeProcess, type OciProcess } from '../containerd/spec/oci.ts'
+import { encodeSpec, type OciProcess } from '../containerd/spec/oci.ts'
 import type { Cgroups } from './host/cgroup.ts'
 
 export type ExecNames = { readonly containerId: string; readonly execId: string }
@@ -118,6 +118,6 @@ export function newExecRequest(
     stdout: process.terminal ? '/dev/null' : '',
     ...streams,
     terminal: process.terminal,
-    spec: { ...emptyAny, typeUrl: PROCESS_TYPE, value: encodeProcess(process) },
+    spec: { ...emptyAny, typeUrl: PROCESS_TYPE, value: encodeSpec(process) },
   }
 }

@@ -6,7 +6,7 @@ import { Worker, type WorkerOptions } from 'node:worker_threads'
  * Starts a thread that runs the module at `url`.
  *
  * Node.js strips TypeScript types with WebAssembly. When threads that use WebAssembly exit and
- * start, Node.js 24 can free the same code twice and abort with "Check failed: jit_page". So the
+ * start, V8 can free the same code twice and abort with "Check failed: jit_page". So the
  * process stops collecting WebAssembly code before a thread loads TypeScript. Compiled JavaScript
  * needs no workaround, and changing a flag would invalidate its compile cache.
  */

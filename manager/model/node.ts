@@ -6,10 +6,12 @@
 
 import { findAddress, findHostAddress } from '../../lib/cidr.ts'
 import { normalizeArchitecture } from '../../lib/docker/platform.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import type { Node, NodeStatus } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
 import type { PluginType } from '../../rules/plugins/drivers.ts'
 import { VXLAN_BYTES } from '../../rules/vxlan.ts'
+import type { View } from '../store/view.ts'
 
 /** Returns a node's hostname, or its id if the hostname is not known yet. */
 export function nameOfNode({ id, description }: Node): string {
@@ -76,4 +78,10 @@ export function matchesPlatform(node: Node, wanted: Platform): boolean {
     wanted.architecture === '' ||
     normalizeArchitecture(wanted.architecture) === normalizeArchitecture(own.architecture)
   return isArchitecture && (wanted.os === '' || wanted.os.toLowerCase() === own.os.toLowerCase())
+}
+
+export function getNode(view: View, id: string): Node {
+  const node = view.nodes.get(id)
+  if (node === undefined) throw new SwarmError('not-found', `node ${id} not found`)
+  return node
 }

@@ -13,7 +13,7 @@ import { getCluster } from '../ca/ca.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { BUILDER_LABEL, findBuilderMark, warnOfDemotion } from '../model/images/builders.ts'
 import { revoke } from '../model/keys/revocation.ts'
-import { nameOfNode } from '../model/node.ts'
+import { getNode, nameOfNode } from '../model/node.ts'
 import { isDead } from '../model/task.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -104,12 +104,6 @@ export const handleNodeRemove: Handle<NodeRemove> = (view, { id, force }, { now,
     ],
     reply: { id },
   }
-}
-
-function getNode(view: View, id: string): Node {
-  const node = view.nodes.get(id)
-  if (node === undefined) throw new SwarmError('not-found', `node ${id} not found`)
-  return node
 }
 
 /**

@@ -33,7 +33,7 @@ import { findPointById } from '../model/checkpoints/points.ts'
 import { planCheckpointRestore } from '../model/checkpoints/restore-plan.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
 import { stateOf, withState } from '../model/checkpoints/sets.ts'
-import { nameOfNode } from '../model/node.ts'
+import { getNode, nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { describeSeal } from '../model/stack-settings/preview-data.ts'
@@ -430,12 +430,6 @@ export function getVolume(view: View, name: string): SwarmVolume {
   const volume = findVolume(view, name)
   if (volume === undefined) throw new SwarmError('not-found', `volume ${name} has no home`)
   return volume
-}
-
-function getNode(view: View, id: string): Node {
-  const node = view.nodes.get(id)
-  if (node === undefined) throw new SwarmError('not-found', `node ${id} not found`)
-  return node
 }
 
 function refuseBusy(volume: SwarmVolume): void {

@@ -60,8 +60,7 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
     // Even with `tail=0`, read one entry to find the position from which to follow the node's log.
     const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
     try {
-      const lines: Line[] = []
-      for await (const line of readNode(api, node, past, position)) lines.push(line)
+      const lines = await Array.fromAsync(readNode(api, node, past, position))
       positions.set(node.id, position)
       const sorted = [...newest, ...lines].sort((a, b) => a.timeMs - b.timeMs)
       newest = sorted.slice(Math.max(0, sorted.length - query.tail))

@@ -161,15 +161,6 @@ export type OciSyscallArg = {
   readonly op: SeccompOperator
 }
 
-/** Encodes a container's OCI spec as JSON for runc. */
-export function encodeSpec(spec: OciSpec): Uint8Array {
-  return encodeJson(spec)
-}
-
-export function encodeProcess(process: OciProcess): Uint8Array {
-  return encodeJson(process)
-}
-
 export function decodeSpec(spec: Uint8Array): OciSpec {
   return JSON.parse(new TextDecoder().decode(spec), (key, value) =>
     (key === 'soft' || key === 'hard') && typeof value === 'number' && value >= LIMIT_INFINITY
@@ -188,7 +179,8 @@ export function encodeLimits(limits: Omit<OciResources, 'devices'>): Uint8Array 
   return new TextEncoder().encode(JSON.stringify(limits))
 }
 
-function encodeJson(value: OciSpec | OciProcess): Uint8Array {
+/** Encodes the spec of a container or of a process as JSON for runc. */
+export function encodeSpec(value: OciSpec | OciProcess): Uint8Array {
   // An unlimited rlimit is Infinity here, which `JSON.stringify` writes as null. runc needs
   // RLIM_INFINITY (2^64-1), which a JavaScript number cannot represent, so patch that value into
   // the JSON text. The pattern cannot match inside a string value, because quotes are escaped

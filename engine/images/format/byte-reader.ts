@@ -24,9 +24,7 @@ export class ByteReader {
 
   /** Returns the next `count` bytes, or fewer if the stream ends before. */
   async take(count: number): Promise<Buffer> {
-    const parts: Uint8Array[] = []
-    for await (const part of this.stream(count)) parts.push(part)
-    return Buffer.concat(parts)
+    return Buffer.concat(await Array.fromAsync(this.stream(count)))
   }
 
   async close(): Promise<void> {
