@@ -22,7 +22,7 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   if (condition === 'any' || isJob(service)) return false
   const own = tasks.filter((task) => isSameProgram(task, service))
   if (own.some(isComplete)) return true
-  // A server that is told to stop may exit with 0 too, but its state is `shutdown` then.
+  // A stopped server may exit with 0 too, but it gets the state `shutdown`.
   const serves = (task: Task): boolean => task.runningClusterMs > 0 && getState(task) !== 'failed'
   if (own.some(serves) || isRouted(spec?.annotations?.labels) || spec?.endpoint?.ports[0])
     return false
