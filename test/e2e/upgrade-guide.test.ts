@@ -38,6 +38,8 @@ const unread = GUIDE.split(/^## /m).filter((section) => section.includes('```sh'
 const clients: ChildProcess[] = []
 const failures: string[] = []
 let old = ''
+/** The released version as its command prints it. `old` is the form that Docker's clients see. */
+let oldOwn = ''
 let version = ''
 let containers = ''
 let token = ''
@@ -121,6 +123,7 @@ beforeAll(async () => {
   unlockKey = hosts.runOn('a', 'tsswarm swarm unlock-key -q').trim()
   containers = listContainers()
   old = listVersions()[0] ?? ''
+  oldOwn = `1.0.0+${old.split('.').at(-1)}`
   expect(containers.match(/Running|NSpid/g)).toHaveLength(11)
   await Promise.all(
     NODES.map(async (name) => {
@@ -163,9 +166,9 @@ test('a broken version stops at the first node and is taken back', async () => {
 
   expect(output.match(/^\w(?=: installing)/gm)).toEqual(['d'])
   expect(output).toMatch(/not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with /ms)
-  expect(output).toContain(`d is healthy with ${old} again`)
+  expect(output).toContain(`d is healthy with ${oldOwn} again`)
   expect(listVersions()).toEqual([old, old, old, old, old])
-  expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${old}\n`)
+  expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${oldOwn}\n`)
   for (const name of NODES) expect(hosts.runOn(name, 'ls -A /opt')).toBe('tsswarm\n')
 })
 
@@ -208,7 +211,7 @@ test('without the command, the last manager takes a crashed version back, and re
   hosts.runOn('a', 'systemctl kill --kill-who=main --signal=KILL tsswarm')
 
   await expect.poll(listVersions, { timeout: 120_000 }).toContain(old)
-  expect(hosts.runOn('a', 'tsswarm --version')).toContain(` ${old}\n`)
+  expect(hosts.runOn('a', 'tsswarm --version')).toContain(` ${oldOwn}\n`)
   expect(hosts.runOn('a', 'tsswarm secret ls')).toContain(' token ')
 })
 
