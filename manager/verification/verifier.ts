@@ -176,7 +176,8 @@ function undoStack(
     toChange({ ...stack, verification: { ...verification, ...more } })
   const giveUp = (obstacle: string) => ({ changes: [store({ obstacle })] })
   if (listRevisions(view, name)[0]?.id !== stack.id) return giveUp('the stack was changed again')
-  const isKeptSince = ({ spec }: Service): boolean =>
+  const isKeptSince = ({ spec, history }: Service): boolean =>
+    history[0]?.author !== MANAGERS &&
     keepsFailure(spec) &&
     stack.services.some((each) => nameOfSpec(each) === nameOfSpec(spec) && !keepsFailure(each))
   if (listStackServices(view, name).some(isKeptSince))
