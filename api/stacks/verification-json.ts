@@ -20,15 +20,16 @@ export function findVerificationJson(
   if (verification === undefined) return undefined
   const { state, change, obstacle, tasks, notes, rollbackRevision, formerRevision } = verification
   const isUndone = rollbackRevision > 0
+  const rollback = isUndone ? findRollback(at, subject, rollbackRevision) : undefined
   return {
     ...describeState(at, subject, verification),
     Obstacle: obstacle,
     Tasks: [...tasks].map(([ID, Service]) => ({ ID, Service })),
-    Notes: notes,
+    Notes: [...notes, ...(rollback?.verification.notes ?? [])],
     Change: change === 'deployment' ? undefined : change,
     CanGoBack: (state === 'failed' && !isUndone && formerRevision > 0) || undefined,
     RestoredRevision: isUndone ? formerRevision : undefined,
-    Rollback: isUndone ? findRollback(at, subject, rollbackRevision) : undefined,
+    Rollback: rollback && describeState(at, rollback.subject, rollback.verification),
     RemovesStack: (state === 'failed' && removesStack(verification)) || undefined,
     HasRouteErrors: verification.troubles.length > 0 || undefined,
   }
@@ -44,11 +45,11 @@ function describeState(at: Moment, subject: Subject, verification: Verification)
   return { State: judgement.kind === 'held' ? 'held' : 'open', Reason }
 }
 
-function findRollback(at: Moment, subject: Subject, number: number): State | undefined {
+function findRollback({ view }: Moment, subject: Subject, number: number) {
   if (!isStack(subject)) {
-    const own = listOwnVerifications(subject).get(number)
-    return own && describeState(at, subject, own)
+    const verification = listOwnVerifications(subject).get(number)
+    return verification && { subject, verification }
   }
-  const stack = listRevisions(at.view, subject.name).find(({ revision }) => revision === number)
-  return stack?.verification && describeState(at, stack, stack.verification)
+  const stack = listRevisions(view, subject.name).find(({ revision }) => revision === number)
+  return stack?.verification && { subject: stack, verification: stack.verification }
 }

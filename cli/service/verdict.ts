@@ -234,14 +234,13 @@ async function explain(
   seen: string | undefined,
 ): Promise<SwarmError> {
   const { kind, name } = wait.changed
-  const { Change = 'deployment', Reason, Notes } = failed
+  const { Change = 'deployment', Reason } = failed
   const hint = 'if that answer is normal, give the route the option probe=PATH or probe=off'
   const lines = [
     `the ${Change} of ${kind} ${name} has failed: ${escapeLine(Reason)}`,
     ...(seen && !isUndone(failed) ? [seen] : await readLogs(wait, failed)),
     ...(Reason.includes(': GET /') ? [hint] : []),
     ...(await describeOutcome(wait, failed)),
-    ...Notes,
   ]
   return refusal(lines.join('\n'), 'failed-precondition')
 }
@@ -249,7 +248,7 @@ async function explain(
 async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<readonly string[]> {
   const { world, client } = wait
   const { kind, name, revision = 0 } = wait.changed
-  const { RestoredRevision: restored, RemovesStack, Obstacle } = failed
+  const { RestoredRevision: restored, RemovesStack, Obstacle, Notes } = failed
   if (RemovesStack) {
     world.warn(`the deployment failed, so the new stack ${name} is being removed`)
     // The managers remove only the services, and may have done so by now.
@@ -261,18 +260,22 @@ async function describeOutcome(wait: Wait, failed: VerificationJson): Promise<re
         (error: unknown) => [`its networks, secrets and configs may be left: ${messageOf(error)}`],
       )
   }
-  if (restored === undefined && !failed.CanGoBack) return []
+  if (restored === undefined && !failed.CanGoBack) return Notes
   if (restored === undefined)
     return [
       `the managers did not roll the ${kind} back, because ${Obstacle}`,
       `to go back, run: tsswarm ${kind} rollback ${name}`,
+      ...Notes,
     ]
   world.warn(`the deployment failed, so the managers roll ${kind} ${name} back`)
   const last = await awaitEnd(wait, true)
-  const { State, Reason = '' } = (last !== 'interrupted' && last?.Rollback) || {}
-  return State === 'failed'
-    ? [`the rollback to revision ${restored} has failed too: ${escapeLine(Reason)}`]
-    : [`revision ${restored} ${State === 'passed' ? 'was' : 'is being'} restored`]
+  const ended = last === 'interrupted' ? undefined : last
+  const { State, Reason = '' } = ended?.Rollback ?? {}
+  const outcome =
+    State === 'failed'
+      ? `the rollback to revision ${restored} has failed too: ${escapeLine(Reason)}`
+      : `revision ${restored} ${State === 'passed' ? 'was' : 'is being'} restored`
+  return [outcome, ...(ended?.Notes ?? Notes)]
 }
 
 async function readLogs(

@@ -9,6 +9,7 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isActive, isWanted } from '../../proto/task-state.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import { matchesConstraints, parseConstraints } from '../model/constraint.ts'
+import { rerunsInRollback } from '../model/history/one-time.ts'
 import { findServiceLogin } from '../model/logins/logins.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { listAttachments } from '../model/networks.ts'
@@ -82,7 +83,7 @@ export function findServiceProblems(facts: Facts): readonly Problem[] {
 }
 
 function findFailedUpdate(
-  { wallMs }: Context,
+  { view, wallMs }: Context,
   service: Service,
   tasks: readonly Task[],
 ): readonly Problem[] {
@@ -102,7 +103,8 @@ function findFailedUpdate(
     const cause = findLatestFailure(tasks)?.status?.error ?? status.message
     return [{ ...problem, severity: 'warning', title, cause, fix, isResult: true }]
   }
-  const back = previousSpec ? `, or roll back: tsswarm service rollback ${name}` : ''
+  const canGoBack = previousSpec && !rerunsInRollback(view, service, previousSpec)
+  const back = canGoBack ? `, or roll back: tsswarm service rollback ${name}` : ''
   return [
     {
       ...problem,

@@ -7,6 +7,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { isOneTime } from '../model/history/one-time.ts'
 import type { Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { isJob } from '../model/mode.ts'
@@ -77,8 +78,8 @@ function newCycleError(cycle: readonly ServiceSpec[]): ConflictError {
  * option on a dependency. The service then restarts whenever the dependency's tasks are replaced.
  * `before` is the cluster state before the user's request, and `draft` has the request's changes.
  *
- * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
- * job reruns only when the job itself changes.
+ * A service is skipped if its own tasks are being replaced anyway. Jobs and one-time services are
+ * skipped too, because they run again only when they change themselves.
  */
 export function restartDependents(
   before: View,
@@ -90,7 +91,10 @@ export function restartDependents(
     if (replacesTasks(old, service)) replaced.add(keyOf(service))
   if (replaced.size === 0) return []
   const users = [...draft.view.services.by('restarts', 'restarts')].flatMap((user) =>
-    (isJob(user) ? [] : (user.spec?.dependencies ?? []))
+    (isJob(user) || isOneTime(user, [...before.tasks.by('service', user.id)])
+      ? []
+      : (user.spec?.dependencies ?? [])
+    )
       .filter(({ restart }) => restart)
       .map(({ service }) => ({ user, key: nameKey(service) })),
   )

@@ -36,6 +36,7 @@ import { autoscalingOf, keepReplicas } from '../model/autoscaling/replicas.ts'
 import { isFromFile, keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { checkTagSettings } from '../model/following/tag-settings.ts'
 import { getFormerSpec } from '../model/history/former-specs.ts'
+import { rerunsInRollback } from '../model/history/one-time.ts'
 import { judgeService, type Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
@@ -310,6 +311,11 @@ function rollBackManually(
       ? { spec: service.previousSpec, warnings: [] }
       : getFormerSpec(view, service, revision)
   const previousSpec = former && keepProtection(view, service, former)
+  if (rerunsInRollback(view, service, previousSpec))
+    throw refusal(
+      `a rollback would run service ${nameOfSpec(service.spec)} again, in its earlier version: if you mean to run it, use 'tsswarm service update' or deploy its file`,
+      'failed-precondition',
+    )
   const cause = newMessage('manually requested rollback')
   const rolledBack = rollBack({ ...service, previousSpec }, { now, wallMs, ...cause })
   if (rolledBack === undefined)
@@ -318,17 +324,14 @@ function rollBackManually(
       `service ${service.id} does not have a previous spec to roll back to`,
     )
   if (rolledBack.spec !== undefined) checkAgainst(view, rolledBack.spec, service.id)
-  const jobStatus = nextJobStatus(rolledBack.spec, service.jobStatus, wallMs)
   const isDropped =
     service.canary !== undefined || judgeService({ view, now }, service) === 'failed'
   const object: Service = {
     ...rolledBack,
     previousSpec: isDropped ? service.previousSpec : service.spec,
     previousSpecVersion: isDropped ? service.previousSpecVersion : service.specVersion,
-    jobStatus,
-    // Jobs have no update status, because they do not get rolling updates. The whole job reruns
-    // instead.
-    updateStatus: jobStatus === undefined ? rolledBack.updateStatus : undefined,
+    // A scheduled job has no update status, because it gets no rolling update.
+    updateStatus: service.jobStatus === undefined ? rolledBack.updateStatus : undefined,
   }
   const changes = withDependents(view, [{ kind: 'update', table: 'services', object }], now)
   return { changes, reply: { id: service.id, warnings } }

@@ -18,6 +18,7 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
 import { isFollowedUpdate } from '../model/following/tag-failures.ts'
 import { findTagSettings } from '../model/following/tag-settings.ts'
+import { rerunsInRollback } from '../model/history/one-time.ts'
 import { FRESH_MS, getChangedMs, judgeService, type Moment } from '../model/history/result.ts'
 import {
   findLastVerification,
@@ -187,8 +188,9 @@ export function openForService(write: Write, service: Service): Service | undefi
   const opened = open(write, { were, services, changed: [service], isWatched, prior, unproven })
   if (isBack) return withOwn(write, service, asRollback(opened, prior))
   const behind = last === prior ? unproven?.formerRevision : findBehind(write, service, unproven)
-  const formerRevision = behind || service.previousSpecVersion
-  const obstacle = findObstacle(service, { isFirst: old === undefined, isNew })
+  const isRerun = rerunsInRollback(write.after, service, service.previousSpec)
+  const formerRevision = isRerun ? 0 : behind || service.previousSpecVersion
+  const obstacle = findObstacle(service, { isFirst: old === undefined, isNew, isRerun })
   return withOwn(write, service, { ...opened, formerRevision, obstacle })
 }
 
@@ -207,10 +209,11 @@ function findBehind(
 
 function findObstacle(
   service: Service,
-  { isFirst, isNew }: Readonly<Record<'isFirst' | 'isNew', boolean>>,
+  { isFirst, isNew, isRerun }: Readonly<Record<'isFirst' | 'isNew' | 'isRerun', boolean>>,
 ): string {
   if (isFirst) return 'the service has no earlier revision to go back to'
   if (isJob(service)) return 'a rollback would run the job again'
+  if (isRerun) return 'a rollback would run it again'
   if (!isNew) return 'the change has replaced no task'
   if (keepsFailure(service.spec)) return 'its failure_action asks to keep it'
   const isAsked = service.spec?.update?.failureAction === 'rollback'

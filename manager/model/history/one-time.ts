@@ -6,7 +6,7 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
-import { isJob } from '../mode.ts'
+import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { isSameSpec } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
@@ -43,6 +43,16 @@ export function runsAgain(view: View, service: Service, spec: ServiceSpec): bool
   return (
     replacesTasks(service, former) && isOneTime(former, [...view.tasks.by('service', service.id)])
   )
+}
+
+/** Returns whether the rollback of this service alone would run it again. Unlike a stack's, it reruns a job. */
+export function rerunsInRollback(
+  view: View,
+  service: Service,
+  spec: ServiceSpec | undefined,
+): boolean {
+  if (spec === undefined) return false
+  return isJob(service) ? !isScheduled(service) : runsAgain(view, service, spec)
 }
 
 /**

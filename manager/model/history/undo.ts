@@ -16,10 +16,11 @@ import { findRouteObstacle } from '../routes/claims.ts'
 import { keepLogins, keepServiceLogins } from '../routes/kept-logins.ts'
 import { listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
-import { rollBack } from '../update-status.ts'
+import { listWrittenMounts, rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
 import { withKeptFence } from '../volumes/kept-fence.ts'
-import { isOneTime } from './one-time.ts'
+import { getFormerSpec, isRestorable } from './former-specs.ts'
+import { isOneTime, runsAgain } from './one-time.ts'
 import { isOwnFailure, type Moment } from './result.ts'
 import { MANAGERS, withRevision } from './service-history.ts'
 
@@ -100,6 +101,7 @@ function findRollbackBlocker(view: View, service: Service): string | undefined {
   // undo an unrelated change, such as scaling.
   if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
     return 'has the same tasks'
+  if (runsAgain(view, service, previousSpec)) return 'would run again'
   const missing = (['secret', 'config'] as const).flatMap((kind) =>
     listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
   )
@@ -111,6 +113,18 @@ function findRollbackBlocker(view: View, service: Service): string | undefined {
   const { protocol, publishedPort } = taken.port
   // Those who read this message may not be allowed to see the other service.
   return `publishes port ${publishedPort}/${protocol}, which another service now uses`
+}
+
+/** Names the way back to the newer image, for a service that fails after a rollback. */
+export function listWaysForward(view: View, service: Service): readonly string[] {
+  const entry = service.history.find(({ number }) => number === service.specVersion - 1)
+  if (entry === undefined || !isRestorable(service, entry) || !writesToVolume(service)) return []
+  const image = getFormerSpec(view, service, entry.number).spec.task?.container?.image
+  if (image === service.spec?.task?.container?.image) return []
+  const name = nameOfSpec(service.spec)
+  return [
+    `service ${name} may refuse the data that ${image} has written: to go forward to that image, run: tsswarm service rollback --revision ${entry.number} ${name}`,
+  ]
 }
 
 /** Gives the routes of a revision the logins that the stack's services have gained since. */
@@ -145,12 +159,12 @@ export function isUpgraded(view: View, service: Service, former: ServiceSpec | u
 
 /** Many applications convert their files when a new image starts, and an older one then refuses them. */
 function hasWrittenAsNew(view: View, service: Service, former: ServiceSpec | undefined): boolean {
-  const container = service.spec?.task?.container
-  return (
-    former?.task?.container?.image !== container?.image &&
-    container?.mounts.some(({ type, readOnly }) => type === 'volume' && !readOnly) === true &&
-    hasStarted(view, service)
-  )
+  const isNew = former?.task?.container?.image !== service.spec?.task?.container?.image
+  return isNew && writesToVolume(service) && hasStarted(view, service)
+}
+
+function writesToVolume({ spec }: Service): boolean {
+  return listWrittenMounts(spec).some(({ type }) => type === 'volume')
 }
 
 function hasRun(view: View, service: Service, failed: Stack | undefined): boolean {

@@ -1,0 +1,45 @@
+/** Tests the advice after a rollback whose older image refuses the data that the newer one has written. */
+import { expect, test } from 'vitest'
+import { findVerificationJson } from '../../api/stacks/verification-json.ts'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { emptyServiceUpdate } from '../../proto/gen/control.ts'
+import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import { listRevisions } from '../model/stacks.ts'
+
+const SHOP = {
+  web: {},
+  migrate: { mode: 'job', mounts: [], task: { restart: { condition: 'none' } } },
+} as const
+
+function crash(swarm: CheckpointSwarm, image: string): void {
+  for (let crashes = 0; crashes < 20; crashes++) {
+    if (swarm.running('shop_web')[0]?.spec?.container?.image === image) swarm.exit('shop_web')
+    swarm.pass(6_000)
+  }
+}
+
+test('a rollback that crashes names the way forward, and that way works', () => {
+  const swarm = new CheckpointSwarm().protect().open(SHOP)
+  swarm.exit('shop_migrate', 'complete')
+  swarm.pass(MINUTE_MS)
+  swarm.deploy('v2', SHOP)
+  swarm.pass(10_000)
+  swarm.exit('shop_migrate')
+  crash(swarm, 'v1')
+
+  const failed = listRevisions(swarm.view, 'shop').find(({ revision }) => revision === 2)
+  const at = { view: swarm.view, now: swarm.now }
+  const json = failed && findVerificationJson(at, failed, failed.verification)
+  expect(json?.Rollback?.State).toBe('failed')
+  expect(json?.Notes.slice(-2)).toEqual([
+    expect.stringContaining('to return the data too, run: tsswarm stack rollback --with-data --at'),
+    'service shop_web may refuse the data that v2 has written: to go forward to that image, run: tsswarm service rollback --revision 2 shop_web',
+  ])
+
+  const { id, meta } = swarm.service('shop_web')
+  const asked = { id, version: meta?.version ?? 0, rollback: true, revision: 2 }
+  swarm.send({ kind: 'serviceUpdate', serviceUpdate: { ...emptyServiceUpdate, ...asked } })
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.starts.at(-1)).toMatch(/^web v2/)
+})
