@@ -70,7 +70,7 @@ export interface Backend {
    * Writes to the cluster state. Throws if the request fails the validation in
    * `manager/requests/*.ts`.
    */
-  write(body: NonNullable<WriteRequest['body']>): Promise<WriteReply>
+  write(body: NonNullable<WriteRequest['body']>, losses?: readonly string[]): Promise<WriteReply>
   /** Creates a cluster with this node as its only manager. Returns the node's ID. */
   init(request: InitRequest): Promise<string>
   join(request: JoinRequest): Promise<void>

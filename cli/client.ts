@@ -9,6 +9,7 @@ import type { Reason } from '../lib/docker/refusals.ts'
 import { type Code, isCode, SwarmError } from '../lib/errors.ts'
 import { type Json, type JsonObject, parseJson } from '../lib/json/json.ts'
 import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
+import { toLossHeaders } from '../rules/data/accepted-losses.ts'
 import type { Connector } from './client-connector.ts'
 import type { Endpoint } from './client-endpoint.ts'
 import { CLIENT_VERSION, checkDaemon } from './daemon-floor.ts'
@@ -92,13 +93,17 @@ export class Client {
    * handles them itself.
    */
   readonly node: string | undefined
+  /** The volumes whose loss each request accepts. */
+  readonly acceptedLosses: readonly string[]
   readonly #names = new Map<string, string>()
 
   constructor(
     connector: Connector,
     consistency: Consistency = 'linearizable',
     node: string | undefined = undefined,
+    acceptedLosses: readonly string[] = [],
   ) {
+    this.acceptedLosses = acceptedLosses
     this.#connector = connector
     this.#consistency = consistency
     this.node = node
@@ -106,7 +111,13 @@ export class Client {
 
   /** Returns a client that sends its requests to the given node by way of the connected daemon. */
   atNode(node: string): Client {
-    return new Client(this.#connector, this.#consistency, node)
+    return new Client(this.#connector, this.#consistency, node, this.acceptedLosses)
+  }
+
+  /** Returns a client whose requests also accept the loss of these volumes. */
+  accepting(volumes: readonly string[]): Client {
+    const losses = [...new Set([...this.acceptedLosses, ...volumes])]
+    return new Client(this.#connector, this.#consistency, this.node, losses)
   }
 
   /**
@@ -145,13 +156,13 @@ export class Client {
       return undefined
     const host = `tcp://${hostname.includes(':') ? `[${hostname}]` : hostname}:${endpoint.port}`
     const connector = this.#connector.to({ ...endpoint, host, hostname })
-    return new Client(connector, this.#consistency, this.node)
+    return new Client(connector, this.#consistency, this.node, this.acceptedLosses)
   }
 
   /** Returns a client for the daemon at an SSH address. The caller must close it. */
   overSsh(address: SshAddress): Client {
     const connector = this.#connector.to({ kind: 'ssh', host: formatSshAddress(address), address })
-    return new Client(connector, this.#consistency)
+    return new Client(connector, this.#consistency, undefined, this.acceptedLosses)
   }
 
   /** Ends the SSH logins of this client, and of the clients that `atNode` has returned. */
@@ -375,6 +386,7 @@ export class Client {
         ...(bearer === undefined ? {} : { Authorization: `Bearer ${bearer}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
         ...(this.node === undefined ? {} : { 'Tsswarm-Node': this.node }),
+        ...(READS.includes(method) ? {} : toLossHeaders(this.acceptedLosses)),
         ...call.headers,
       },
       body: method === 'POST' ? JSON.stringify(call.body ?? {}) : undefined,

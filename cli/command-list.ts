@@ -6,6 +6,7 @@
 import { defined } from '../lib/assert.ts'
 import type { CommandSpec, Entry, Loaded } from './command.ts'
 import { inGroups } from './help-groups.ts'
+import { withLossFlag } from './loss-flag.ts'
 import { withNodeFlag } from './node-flag.ts'
 
 const GROUPS = {
@@ -292,7 +293,7 @@ export async function loadEntry(entry: Entry): Promise<Loaded> {
   const loaded = await entry.load()
   return 'run' in loaded
     ? { entry, commands: [loaded], isGroup: false }
-    : { entry, commands: loaded, isGroup: true }
+    : { entry, commands: loaded.map((spec) => withLossFlag(entry.name, spec)), isGroup: true }
 }
 
 /** Loads all commands, without the hidden ones. */

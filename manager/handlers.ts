@@ -58,6 +58,7 @@ import {
 } from './requests/networks.ts'
 import { handleNodeRemove, handleNodeUpdate } from './requests/nodes.ts'
 import { handleRegistryAuthRenew } from './requests/registry-auth.ts'
+import { getAcceptedLosses } from './requests/restricted-volumes.ts'
 import { handleRestricted } from './requests/restricted-write.ts'
 import { handleRoutingChange } from './requests/routing.ts'
 import {
@@ -106,7 +107,8 @@ import { newVolumeReconciler } from './volumes/volumes.ts'
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
   const token = findToken(view, request)
-  const authored = { ...context, author: token?.name ?? context.author }
+  const acceptedLosses = getAcceptedLosses(view, request, context)
+  const authored = { ...context, author: token?.name ?? context.author, acceptedLosses }
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)

@@ -240,8 +240,8 @@ export class NodeBackend implements Backend {
     return consistency === 'stale' ? shell.view() : shell.read()
   }
 
-  write(body: NonNullable<WriteRequest['body']>): Promise<WriteReply> {
-    return this.#manager().shell.write({ caller: localCaller, body })
+  write(body: NonNullable<WriteRequest['body']>, losses?: readonly string[]): Promise<WriteReply> {
+    return this.#manager().shell.write({ caller: localCaller, body, acceptedLosses: losses })
   }
 
   init(request: InitRequest): Promise<string> {

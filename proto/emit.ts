@@ -67,6 +67,7 @@ interface FieldText {
    * The source code of the expression that the generated decoder uses as this field's final value.
    */
   readonly result: string
+  readonly isOptional?: boolean
 }
 
 const LENGTH_DELIMITED = 2
@@ -228,7 +229,7 @@ function emitMessage({ name, fullName, comment, fields }: MessageType): string {
     )
   return `
 ${shared.join('')}${shared.length > 0 ? '\n' : ''}${docOf(comment)}export interface ${name} {
-${inMembers((text) => `${docOf(text.comment)}readonly ${text.member}: ${text.type}`)}
+${inMembers((text) => `${docOf(text.comment)}readonly ${text.member}${text.isOptional ? '?' : ''}: ${text.type}`)}
 /**
  * Fields that the decoder did not recognize, such as those of a newer version. They are kept
  * verbatim, and encoded after the known fields.
@@ -279,7 +280,7 @@ function emitField(field: Field, message: string): FieldText {
     case 'optional':
       return emitSingle(field, element, true)
     case 'list':
-      return emitList(field, element)
+      return field.isRare ? emitRareList(field, element) : emitList(field, element)
     case 'map':
       return emitMap(field, scalarElement(field.shape.key), element)
     case 'choice':
@@ -373,6 +374,16 @@ function emitList(field: Field, element: Element): FieldText {
         ? caseOf(tag, [push])
         : [caseOf(tagOf(field, element.wire), [push]), caseOf(tag, readPacked)].join('\n'),
     result: `${local} ?? EMPTY_LIST`,
+  }
+}
+
+function emitRareList(field: Field, element: Element): FieldText {
+  const list = emitList(field, element)
+  return {
+    ...list,
+    isOptional: true,
+    type: `${list.type} | undefined`,
+    write: guard(`if (value.${field.name} !== undefined)`, [list.write]),
   }
 }
 

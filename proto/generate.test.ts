@@ -350,6 +350,11 @@ describe('generate()', () => {
       `${head} message A { string x = 1 [(shared) = true]; }`,
       /p.A.x: option \(shared\) but for messages/,
     ],
+    [
+      'a rare field that is no list',
+      `${head} message A { string x = 1 [(rare) = true]; }`,
+      /p.A.x: option \(rare\) but for lists of strings/,
+    ],
     ['a service option', `${head} service S { option (x) = 1; }`, /p.S: option \(x\)/],
     ['extend', `${head} message A {} extend A { int32 x = 1; }`, /p.x: extend is not supported/],
     ['a required field', `${head} message A { required int32 x = 1; }`, /required/],

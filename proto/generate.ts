@@ -209,19 +209,23 @@ function messageOf(type: protobuf.Type, names: Names): MessageType {
 }
 
 function fieldOf(field: protobuf.Field, names: Names): Field {
-  refuseOptions(field, ['proto3_optional', '(shared)'])
+  refuseOptions(field, ['proto3_optional', '(shared)', '(rare)'])
   if (field.delimited) throw unsupported(field, 'a group')
   const type = valueTypeOf(field, names)
   const shape = shapeOf(field, names)
   const isShared = field.options?.['(shared)'] === true
   if (isShared && (type.kind !== 'message' || !['single', 'list'].includes(shape.kind)))
     throw unsupported(field, 'option (shared) but for messages')
+  const isRare = field.options?.['(rare)'] === true
+  if (isRare && (shape.kind !== 'list' || field.type !== 'string'))
+    throw unsupported(field, 'option (rare) but for lists of strings')
   return {
     name: field.name,
     number: field.id,
     comment: field.comment ?? undefined,
     type,
     isShared,
+    isRare,
     shape,
   }
 }

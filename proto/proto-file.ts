@@ -50,6 +50,8 @@ export interface Field {
    * cached, so that equal values share one object in memory.
    */
   readonly isShared: boolean
+  /** Whether the list has the `(rare)` option. Code may then leave its property out. */
+  readonly isRare: boolean
   /**
    * The field's cardinality. An `optional` field distinguishes an absent value from the default
    * value.

@@ -252,9 +252,12 @@ export class TestBackend implements Backend {
     return this.store.view()
   }
 
-  async write(body: NonNullable<WriteRequest['body']>): Promise<WriteReply> {
+  async write(
+    body: NonNullable<WriteRequest['body']>,
+    acceptedLosses?: readonly string[],
+  ): Promise<WriteReply> {
     this.#requireManager()
-    const { changes, reply } = this.#handle({ caller: emptyCaller, body })
+    const { changes, reply } = this.#handle({ caller: emptyCaller, body, acceptedLosses })
     this.commit(changes)
     const { index } = this.store.view()
     this.play()

@@ -93,9 +93,9 @@ export class TokenWorld {
    * Returns a function that sends requests with this token. The replies are not validated against
    * Docker's API definition, which omits the 401 and 403 statuses.
    */
-  as(token: string): Asker {
+  as(token: string, headers: Readonly<Record<string, string>> = {}): Asker {
     return (operation, body) =>
-      this.#client.askUnchecked(operation, body, { authorization: `Bearer ${token}` })
+      this.#client.askUnchecked(operation, body, { ...headers, authorization: `Bearer ${token}` })
   }
 
   async asNew(wanted: object): Promise<Asker> {

@@ -13,6 +13,7 @@ import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
 import { OVER_BUDGET } from '../../manager/store/work-budget.ts'
 import type { AuditEntry } from '../../rules/api/access.ts'
+import { listAcceptedLosses } from '../access/accepted-losses.ts'
 import { findDelegation } from '../access/delegation.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
 import type { HttpError } from '../errors.ts'
@@ -49,7 +50,8 @@ export type Attempt = {
   caller: ApiCaller
   /** Whether the request was admitted and read, so that its route may have run. */
   isRun: boolean
-  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota' | keyof PreviewDetails>
+  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota' | 'AcceptedLosses'> &
+    PreviewDetails
 }
 
 export function newAttempt(
@@ -94,9 +96,11 @@ export class Auditor {
     const command = path.endsWith('/exec') ? findMember(ask.body, 'Cmd') : undefined
     const [program] = Array.isArray(command) ? command : []
     const port = path.endsWith('/forward') ? Number(ask.query.get('port') ?? Number.NaN) : undefined
+    const losses = listAcceptedLosses(ask)
     attempt.subject = {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
       ...(Number.isSafeInteger(port) && { Port: port }),
+      ...(losses.length > 0 && { AcceptedLosses: losses }),
       ...(path.startsWith('/tsswarm/v1/tokens') && describeQuota(ask.body)),
       ...(DEPLOYMENT.test(path) && describePreview(ask.body)),
       ...(typeof program === 'string' && {

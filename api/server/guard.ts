@@ -16,6 +16,7 @@ import {
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listNeededGrants } from '../../manager/model/access/grants.ts'
 import type { WorkBudget } from '../../manager/store/work-budget.ts'
+import { withAcceptedLosses } from '../access/accepted-losses.ts'
 import { findDelegation, withCommit } from '../access/delegation.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
 import { scopeBackend, signBackend } from '../access/scoped-backend.ts'
@@ -122,7 +123,8 @@ export class Guard {
     }
     const stepped = route && this.#newStepped(caller, socket.remoteAddress, route)
     const own = stepped ? stepApi(this.#api, stepped) : this.#api
-    const scoped = this.#scope(own, caller, take)
+    // This wrapper is the innermost one, so the others need not pass the names on.
+    const scoped = this.#scope(withAcceptedLosses(own, request), caller, take)
     const delegation = findDelegation(socket)
     const api = delegation ? { ...scoped, backend: withCommit(scoped.backend, delegation) } : scoped
     const run: Admission['run'] = (work, isRepeatable) => stepped?.run(work, isRepeatable) ?? work()

@@ -18,7 +18,7 @@ export class DeploymentRequest {
     this.#given = given
     this.#name = name
     this.#body = body
-    this.#confirmed = [...given.flags.list('leave-volume')]
+    this.#confirmed = [...given.flags.list('leave-volume'), ...given.client.acceptedLosses]
   }
 
   async send(isPlan: boolean): Promise<StackChanges> {

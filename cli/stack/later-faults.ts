@@ -75,7 +75,7 @@ export async function checkAhead(
   deployment: DeploymentBody,
   origin: Origin & { readonly isPlan: boolean; readonly listsSwaps?: boolean },
 ): Promise<void> {
-  const confirmed = flags.list('leave-volume')
+  const confirmed = [...flags.list('leave-volume'), ...client.acceptedLosses]
   const body = compact({ ...deployment, LeaveVolumes: confirmed[0] ? confirmed : undefined })
   const plan = await client
     .ask('POST /stacks/:name', { name: origin.stack, plan: true, body })

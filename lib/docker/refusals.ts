@@ -11,6 +11,7 @@ const WORDS = [
   ['no-container', 'No such container'],
   ['tls-only', 'TLS connections only'],
   ['leaves-volume', '--leave-volume '],
+  ['loses-data', '--accept-loss '],
   ['wrong-code', 'the code is incomplete or wrong'],
 ] as const
 

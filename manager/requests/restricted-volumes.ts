@@ -4,6 +4,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { CheckpointChange } from '../../proto/gen/checkpoints.ts'
+import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { BackupDestination, BackupSettings, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { KeptCopy, SwarmVolume, VolumeChange, VolumeDiscard } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
@@ -11,6 +12,7 @@ import { findRepositoryKind, listSecretNames } from '../../rules/volume-settings
 import {
   type ApiCaller,
   checkMay,
+  getCaller,
   isInScope,
   isScoped,
   newDenial,
@@ -25,6 +27,7 @@ import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findVolume, mounterOf } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
+import type { HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 
 /** The stored volumes that a request can affect, and the services that mount their names. */
@@ -69,6 +72,29 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
   // Files of the caller's choice can be code that a privileged service runs.
   if (action?.kind === 'restore' || action?.kind === 'adopt' || action?.kind === 'fill')
     checkServices(view, caller, reach, `replace the data in volume ${name}`)
+}
+
+/** Returns the losses that a write accepts or inherits. Throws if it may not change such a volume. */
+export function getAcceptedLosses(
+  view: View,
+  { acceptedLosses: outer = [], body }: WriteRequest,
+  { acceptedLosses: inherited = [], wallMs }: HandlerContext,
+): readonly string[] {
+  const { identity, request } = body?.kind === 'restricted' ? body.restricted : {}
+  const names = [...outer, ...(request?.acceptedLosses ?? [])]
+  if (names.length === 0) return inherited
+  const caller = identity && getCaller(view, identity, wallMs)
+  if (caller !== undefined && !caller.isAdmin) {
+    checkMay(caller, 'data:update')
+    for (const name of names)
+      try {
+        checkReachable(view, caller, name)
+      } catch (error) {
+        if (!(error instanceof SwarmError)) throw error
+        throw newDenial(caller, `may not accept the loss of volume ${name}`)
+      }
+  }
+  return [...inherited, ...names]
 }
 
 /** A rewind of a stack is also checked as the rollback that it contains. */

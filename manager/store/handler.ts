@@ -25,6 +25,8 @@ export type HandlerContext = {
   readonly author?: string | undefined
   /** Whose rights apply to the request. Absent for the local administrator and the managers. */
   readonly identity?: Identity | undefined
+  /** The volumes whose loss the user has accepted. The user may change each of them. */
+  readonly acceptedLosses?: readonly string[]
   /** Why a stack changes, if its history is to say so. */
   readonly reason?: string
   /** Set for the rollback with which the services of a stack follow its data. */

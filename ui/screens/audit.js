@@ -57,7 +57,7 @@ function showRows(rows) {
         title: 'Action',
         value: ({ Action }) => Action,
         show: (row) =>
-          html`<code>${row.Action} ${row.Command ?? row.Port}</code><p class="muted">${[row.Job && `job ${row.Job}`, row.Person && `person ${row.Person}`, row.Reason].filter(Boolean).join(': ')}</p>`,
+          html`<code>${row.Action} ${row.Command ?? row.Port}</code><p class="muted">${[row.Job && `job ${row.Job}`, row.Person && `person ${row.Person}`, row.AcceptedLosses && `accepts the loss of ${row.AcceptedLosses.join(', ')}`, row.Reason].filter(Boolean).join(': ')}</p>`,
       },
       { title: 'From', width: 15, value: ({ From }) => From },
       { title: 'Time', width: 11, timeMs: ({ timeMs }) => timeMs },

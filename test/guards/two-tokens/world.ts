@@ -68,9 +68,9 @@ class Leader extends TestBackend {
     super.play()
   }
 
-  override async write(body: Body): Promise<WriteReply> {
+  override async write(body: Body, losses?: readonly string[]): Promise<WriteReply> {
     const before = this.store.view()
-    const reply = await super.write(body)
+    const reply = await super.write(body, losses)
     this.writes.push({ body, before, after: this.#written })
     for (let round = 0; round < 8 && this.#obeyOrders(); round++) this.play()
     return reply

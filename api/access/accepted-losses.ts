@@ -1,0 +1,19 @@
+/** Carries the losses that a request accepts to each write that its route makes. */
+import { LOSS_HEADER, parseLossHeader } from '../../rules/data/accepted-losses.ts'
+import type { ApiRequest } from '../request.ts'
+import type { Api } from '../route.ts'
+import { override } from './scoped-backend.ts'
+
+type WithHeaders = Pick<ApiRequest, 'headers'>
+
+export function listAcceptedLosses({ headers }: WithHeaders): readonly string[] {
+  const value = headers[LOSS_HEADER.toLowerCase()]
+  return value === undefined ? [] : parseLossHeader(String(value))
+}
+
+export function withAcceptedLosses(api: Api, request: WithHeaders): Api {
+  const losses = listAcceptedLosses(request)
+  if (losses.length === 0) return api
+  const { backend } = api
+  return { ...api, backend: override(backend, { write: (body) => backend.write(body, losses) }) }
+}
