@@ -67,6 +67,13 @@ export class CheckpointSwarm extends VolumeSwarm {
     this.send({ kind: 'stackDeploy', stackDeploy })
   }
 
+  /** Updates one service, as Docker's client does. */
+  updateImage(image: string, key = 'db', wanted: Wanted = {}): void {
+    const name = `shop_${key}`
+    const { annotations } = this.service(name).spec ?? {}
+    this.update(name, { image, ...wanted, spec: { annotations } })
+  }
+
   take(): void {
     this.send(toRequest({ kind: 'take', take: {} }))
   }
@@ -79,7 +86,7 @@ export class CheckpointSwarm extends VolumeSwarm {
         const { id = '', backupId = '', wallMs = 0 } = findPoint(this.view, volume, atWallMs) ?? {}
         return { volume: volume.name, checkpointId: backupId ? '' : id, backupId, wallMs }
       })
-    const rewind = { sources, asOfWallMs: atWallMs, expectedRevision: undefined }
+    const rewind = { sources, asOfWallMs: atWallMs, expectedRevision: undefined, revision: 0 }
     return toRequest({ kind: 'rewind', rewind }, only)
   }
 

@@ -3,16 +3,24 @@ import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { getDeployedWallMs } from '../../manager/model/checkpoints/revisions.ts'
+import { listRevisions } from '../../manager/model/stacks.ts'
 import { emptyVolumeOutcome } from '../../proto/gen/volumes.ts'
+import type { RewindPlan } from '../../rules/api/timeline.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
 import type { Backend } from '../backend.ts'
-import { planRewind, type RewindWish } from './rewind-plan.ts'
+import { planRewind } from './rewind-plan.ts'
 import { getSubject } from './subject.ts'
+import type { RewindWish } from './target.ts'
 import { describeTimeline } from './timeline.ts'
 
 const nowOf = ({ view }: CheckpointSwarm): number => getDeployedWallMs(view, 'shop') + 9 * MINUTE_MS
 
-function plan(swarm: CheckpointSwarm, wish: RewindWish = {}, backups: readonly object[] = []) {
+function plan(
+  swarm: CheckpointSwarm,
+  wish: RewindWish = {},
+  backups: readonly object[] = [],
+  accepted: readonly string[] = [],
+) {
   const { view } = swarm
   const backend = { listBackups: async () => ({ backups }) } as unknown as Backend
   return planRewind(
@@ -20,6 +28,7 @@ function plan(swarm: CheckpointSwarm, wish: RewindWish = {}, backups: readonly o
     { view, wallMs: nowOf(swarm) },
     getSubject(view, 'stack', 'shop'),
     wish,
+    accepted,
   )
 }
 
@@ -33,28 +42,95 @@ function deploy(swarm: CheckpointSwarm, ...wanted: Parameters<CheckpointSwarm['d
   swarm.pass(MINUTE_MS)
 }
 
-test('the timeline and the question name a volume that got no point before a deployment', async () => {
-  const swarm = new CheckpointSwarm().protect().open()
-  const textOf = (number: number) => listEntries(swarm).find((e) => e.Revision === number)?.Text
-  swarm.broken.add('prepare')
+/** Its wall clock can step back. */
+class SkewedSwarm extends CheckpointSwarm {
+  skewMs = 0
+  override get wallMs(): number {
+    return super.wallMs + (this.skewMs ?? 0)
+  }
+}
+
+function readPlan(swarm: CheckpointSwarm, { Request, Revision }: RewindPlan) {
+  return [
+    Revision,
+    ...Request.Sources.map((each) => swarm.read(each.Checkpoint ?? each.Backup, each.Volume)),
+  ]
+}
+
+test('a clock that steps back pairs neither data with other code, nor changes the order', async () => {
+  const swarm = new SkewedSwarm().protect().open()
+  swarm.pass(10 * MINUTE_MS)
   deploy(swarm, 'v2')
-
-  const fact = /volume data got no point before this deployment \(n1: no room\): its newest earlier/
-  expect(textOf(2)).toMatch(fact)
-  expect((await plan(swarm)).Warnings).toEqual([expect.stringContaining('(n1: no room)')])
-
-  swarm.mend()
+  swarm.skewMs = -5 * MINUTE_MS
   deploy(swarm, 'v3')
 
-  expect([1, 2, 3].map((number) => textOf(number)?.includes('no point'))).toEqual([
-    false,
-    true,
-    false,
+  expect(readPlan(swarm, await plan(swarm))).toEqual([2, 'v2'])
+  expect(readPlan(swarm, await plan(swarm, { Revision: 1 }))).toEqual([1, 'v1'])
+  const entries = listEntries(swarm).filter(({ IsRegular }) => !IsRegular)
+  expect(entries.map(({ Revision, Point }) => Revision ?? swarm.read(Point))).toEqual([
+    3,
+    'v2',
+    2,
+    'v1',
+    1,
   ])
-  expect((await plan(swarm)).Warnings).toEqual([])
-  expect((await plan(swarm, { Revision: 1 })).Warnings).toEqual([
-    expect.stringContaining('no point'),
+  expect(readPlan(swarm, await plan(swarm, { Point: entries[2]?.Point }))).toEqual([1, 'v1'])
+
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.starts.at(-1)).toBe('db v2 on v2')
+})
+
+test.each([
+  ['a deployment', (swarm: CheckpointSwarm) => swarm.deploy('v3')],
+  ['its rollback', (swarm: CheckpointSwarm) => swarm.update('shop_db', 'rollback')],
+])('a point after the update of one service keeps that code beyond %s', async (_, change) => {
+  const swarm = new CheckpointSwarm().protect().open()
+  swarm.updateImage('v2')
+  swarm.pass(10 * MINUTE_MS)
+  const Point = swarm.state().points.at(-1)?.id
+  change(swarm)
+  swarm.pass(MINUTE_MS)
+  deploy(swarm, 'v4')
+
+  const planned = await plan(swarm, { Point })
+
+  const stored = listRevisions(swarm.view, 'shop').find(
+    (each) => each.revision === planned.Revision,
+  )
+  expect([stored?.services[0]?.task?.container?.image, readPlan(swarm, planned)[1]]).toEqual([
+    'v2',
+    'v2',
   ])
+})
+
+test('a lost point is replaced by an older one only if the user accepts that', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2')
+  for (const nodeId of ['n1', 'n2']) swarm.kept(nodeId).delete(swarm.state().deployedPointId)
+  swarm.pass(6 * MINUTE_MS)
+
+  for (const wish of [{}, { Revision: 1 }]) {
+    await expect(plan(swarm, wish)).rejects.toThrow(
+      /volume data has no point from .*, and would go back to its checkpoint of .*--accept-loss data$/,
+    )
+    expect(readPlan(swarm, await plan(swarm, wish, [], ['data']))).toEqual([1, 'v1'])
+  }
+})
+
+test('the timeline marks the points whose data a rewind has given up', () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2')
+  swarm.pass(6 * MINUTE_MS)
+  swarm.rewind()
+  swarm.pass(6 * MINUTE_MS)
+
+  const points = listEntries(swarm).filter(({ Kind }) => Kind === 'checkpoint')
+
+  expect(
+    new Set(points.map(({ Point, IsReplaced }) => `${swarm.read(Point)} ${IsReplaced}`)),
+  ).toEqual(new Set(['v1 undefined', 'v2 true']))
 })
 
 test.each([0, 456])('a point at %i ms has one time, which selects it', async (fractionMs) => {
@@ -114,7 +190,7 @@ test.each([
     })
 
     const [source] = Request.Sources
-    expect([swarm.read(source?.Checkpoint ?? source?.Backup), Revision]).toEqual(['v1', 3])
+    expect([swarm.read(source?.Checkpoint ?? source?.Backup), Revision]).toEqual(['v1', 1])
   },
 )
 
@@ -127,7 +203,11 @@ test('a time after a restore gets the restored backup, or nothing if that is gon
     { ...emptyVolumeOutcome, kind: 'restore', snapshot: 'ab', endedWallMs } as const,
   ]
   swarm.write([{ kind: 'update', table: 'volumes', object: { ...volume, outcomes } }])
-  const backup = { id: 'ab', wallMs: 1, marks: { owner: { volumeId: volume.id } } }
+  const backup = {
+    id: 'ab',
+    wallMs: endedWallMs - 90_000,
+    marks: { owner: { volumeId: volume.id } },
+  }
   const wish = { Point: new Date(endedWallMs + 1).toISOString() }
 
   expect((await plan(swarm, wish, [backup])).Request.Sources).toMatchObject([{ Backup: 'ab' }])

@@ -22,7 +22,7 @@ test('a repository that does not answer becomes a warning before the request is 
   ])
 })
 
-test('each backup has an entry near its time, and that time selects it', async () => {
+test('backups of different instants have their own entries, and a time takes them only if that is accepted', async () => {
   const swarm = new CheckpointSwarm().protect().open({ db: { mounts: ['a', 'b', 'c'] } })
   swarm.take()
   swarm.pass(4 * MINUTE_MS)
@@ -42,9 +42,13 @@ test('each backup has an entry near its time, and that time selects it', async (
 
   const { Entries } = describeTimeline(swarm.view, subject, listings, swarm.wallMs)
   const Point = new Date(toWallMs('a')).toISOString().replace(/\.\d+/, '')
-  const { Request } = await planRewind(backend, swarm, subject, { Point })
+  const shared = await planRewind(backend, swarm, subject, { Point })
+  const { Request } = await planRewind(backend, swarm, subject, { Point }, ['a', 'b', 'c'])
 
   const backups = Entries.filter(({ Kind }) => Kind === 'backup')
-  expect(backups.map(({ Volumes }) => Volumes)).toEqual([['a'], ['b', 'c']])
+  expect(backups.map(({ Volumes }) => Volumes)).toEqual([['a'], ['b'], ['c']])
+  expect(new Set(shared.Request.Sources.map(({ Checkpoint }) => Checkpoint))).toEqual(
+    new Set([swarm.state('a').points.find(({ cause }) => cause === 'request')?.id]),
+  )
   expect(Request.Sources.map(({ Backup }) => Backup?.[0])).toEqual(['a', 'b', 'c'])
 })

@@ -2,10 +2,13 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
+import { newBackupPoint } from '../../manager/model/checkpoints/line.ts'
+import { listPoints } from '../../manager/model/checkpoints/points.ts'
 import { listSet } from '../../manager/model/checkpoints/sets.ts'
 import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { findVolume } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
+import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { Backend } from '../backend.ts'
 
@@ -79,6 +82,18 @@ export async function listBackups(
 export function backupsOf(listings: Listings, { name }: SwarmVolume): readonly StoredBackup[] {
   const listing = listings.get(name) ?? []
   return typeof listing === 'string' ? [] : listing
+}
+
+/** Returns the backups as points, except those that the store lists as points already. */
+export function listBackupPoints(
+  view: View,
+  listings: Listings,
+  volume: SwarmVolume,
+): readonly Checkpoint[] {
+  const known = listPoints(view, volume).flatMap(({ backupId }) => backupId || [])
+  return backupsOf(listings, volume)
+    .filter(({ id }) => !known.some((each) => id.startsWith(each)))
+    .map(({ id, wallMs }) => newBackupPoint(id, wallMs))
 }
 
 export function listTroubles(listings: Listings): readonly string[] {

@@ -13,6 +13,8 @@ import {
 import { emptyKeptCopy, emptySwarmVolume, emptyVolumeUser } from '../../proto/gen/volumes.ts'
 import { member } from '../../test/api-client.ts'
 import { TokenWorld } from '../../test/token-world.ts'
+import { planRewind } from './rewind-plan.ts'
+import { getSubject } from './subject.ts'
 
 const API = '/tsswarm/v1'
 let world: TokenWorld
@@ -72,6 +74,33 @@ test.each([
     expect(member(plan, 'Effects')).toContainEqual(expect.stringContaining('It loses the writes'))
   },
 )
+
+test.each([
+  ['have no point in common', { id: idAt(11) }],
+  ['were not held together', { isApart: true }],
+])('a time is refused for volumes that %s, unless the loss is accepted', async (_, part) => {
+  const files = defined(world.backend.store.view().volumes.get('shop_files'), 'files')
+  const points = stateOf(files).points.map((each) => ({ ...each, ...part }))
+  world.backend.commit([{ kind: 'update', table: 'volumes', object: withState(files, { points }) }])
+  const view = world.backend.store.view()
+  const at = { view, wallMs: startMs + 60 * MINUTE_MS }
+  const plan = (...accepted: string[]) =>
+    planRewind(
+      world.backend,
+      at,
+      getSubject(view, 'stack', 'shop'),
+      { Point: timeAt(16) },
+      accepted,
+    )
+
+  await expect(plan()).rejects.toThrow(
+    /^volume shop_files has no point from the same instant as the checkpoint of .* of shop_db, and would go back to .* --accept-loss shop_files$/,
+  )
+  expect((await plan('shop_files')).Request.Sources).toMatchObject([
+    { Checkpoint: idAt(15) },
+    { Checkpoint: points[0]?.id },
+  ])
+})
 
 test.each([
   [() => timeAt(1), 'has no checkpoint or backup from before'],

@@ -1,27 +1,35 @@
 /** Puts the deployments, checkpoints, backups and failovers of a stack or a volume in order. */
 import { formatBytes } from '../../lib/amount.ts'
-import { MINUTE_MS } from '../../lib/clock.ts'
-import { describeMissedPoint } from '../../manager/model/checkpoints/missed.ts'
-import { findPoint, getShownWallMs, listPoints } from '../../manager/model/checkpoints/points.ts'
+import {
+  type Instant,
+  instantOf,
+  listLine,
+  sortByInstant,
+} from '../../manager/model/checkpoints/line.ts'
+import {
+  findPoint,
+  getShownWallMs,
+  isFinal,
+  listPoints,
+} from '../../manager/model/checkpoints/points.ts'
 import { describePoints } from '../../manager/model/checkpoints/reach.ts'
-import { findRevisionAt } from '../../manager/model/checkpoints/revisions.ts'
+import { listLastPoints } from '../../manager/model/checkpoints/revisions.ts'
 import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
 import { listRevisions } from '../../manager/model/stacks.ts'
 import { nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { CheckpointCause, RewindPhase } from '../../proto/gen/checkpoints.ts'
+import type { Checkpoint, CheckpointCause, RewindPhase } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { TimelineEntry, TimelineJson, TimelineVolume } from '../../rules/api/timeline.ts'
-import { BACKUP_ID_LENGTH } from '../../rules/data/backup-choice.ts'
 import { formatTime } from '../shape/objects.ts'
-import { backupsOf, type Listings, listTroubles, type Subject } from './subject.ts'
+import { findCode, formatId } from './choice.ts'
+import { type Listings, listBackupPoints, listTroubles, type Subject } from './subject.ts'
 
-type Event = Pick<TimelineEntry, 'Kind' | 'Text' | 'Volumes' | 'Revision' | 'IsRegular'> & {
-  readonly wallMs: number
-  /** Going back takes the newest point up to this time. */
-  readonly asOfWallMs: number
-  readonly id?: string
-}
+type Event = Instant &
+  Pick<TimelineEntry, 'Kind' | 'Text' | 'Volumes' | 'Revision' | 'IsRegular' | 'IsReplaced'> & {
+    /** The point to which going back to this entry leads. */
+    readonly point: Checkpoint | undefined
+  }
 
 const CAUSES: Readonly<Record<CheckpointCause, string>> = {
   period: 'regular',
@@ -37,8 +45,6 @@ const PHASES: Readonly<Record<RewindPhase, string>> = {
   checking: 'reading the earlier data',
   writing: 'going back',
 }
-/** The backups of a stack's volumes begin one after another, and count as one entry. */
-const BACKUP_SPREAD_MS = MINUTE_MS
 
 export function describeTimeline(
   view: View,
@@ -51,34 +57,24 @@ export function describeTimeline(
     ...new Map(
       volumes.flatMap((each) => stateOf(each).outcomes).map((each) => [each.id, each]),
     ).values(),
-  ].sort((a, b) => b.endedWallMs - a.endedWallMs)
-  const events: readonly Event[] = [
-    ...(kind === 'stack' ? listDeployments(view, subject, listings, wallMs) : []),
-    ...listRewinds(volumes),
-    ...listCheckpoints(view, volumes),
-    ...listBackupEvents(volumes, listings),
+  ].sort((a, b) => b.endedMs - a.endedMs || b.endedWallMs - a.endedWallMs)
+  const events = sortByInstant([
+    ...listRewinds(view, volumes),
+    ...listPointEvents(view, volumes, listings),
+    ...(kind === 'stack' ? listDeployments(view, name) : []),
     ...listFailovers(view, volumes),
-  ]
-  const hasWayBack = ({ asOfWallMs }: Event): boolean =>
-    (kind === 'volume' || findRevisionAt(view, name, asOfWallMs) !== undefined) &&
-    volumes.some(
-      (volume) =>
-        findPoint(view, volume, asOfWallMs) !== undefined ||
-        backupsOf(listings, volume).some((backup) => backup.wallMs <= asOfWallMs),
-    )
+  ])
+  const hasWayBack = (point: Checkpoint): boolean =>
+    kind === 'volume' || findCode(view, name, point) !== undefined
   return {
     Name: name,
-    Entries: events
-      .toSorted((a, b) => b.wallMs - a.wallMs)
-      .map((event) => {
-        const { wallMs: atMs, asOfWallMs, id, ...entry } = event
-        const AsOf = formatTime(asOfWallMs)
-        return {
-          ...entry,
-          At: formatTime(atMs),
-          ...(hasWayBack(event) && { Point: id ?? AsOf, AsOf }),
-        }
-      }),
+    Entries: events.toReversed().map(({ ms: _, wallMs: atMs, point, ...entry }) => {
+      const At = formatTime(atMs)
+      if (point === undefined || !hasWayBack(point)) return { ...entry, At }
+      const AsOf = formatTime(point.asOfWallMs)
+      const isNamedByTime = entry.Kind === 'deployment' || entry.Kind === 'failover'
+      return { ...entry, At, Point: isNamedByTime ? AsOf : formatId(point), AsOf }
+    }),
     Volumes: volumes.map((volume) => describeVolume(view, volume, wallMs)),
     Rewinds: outcomes.map(({ id, error, hasBegun, endedWallMs, targetWallMs, stack }) => ({
       ID: id,
@@ -93,95 +89,85 @@ export function describeTimeline(
   }
 }
 
-function listDeployments(
-  view: View,
-  { name, volumes }: Subject,
-  listings: Listings,
-  wallMs: number,
-): readonly Event[] {
-  const history = listRevisions(view, name)[0]?.history ?? []
-  // They come before the changes, because a narrow terminal cuts the text.
-  const listMissed = (atWallMs: number): readonly string[] =>
-    volumes.flatMap((volume) => {
-      const question = { atWallMs, wallMs, backups: backupsOf(listings, volume) }
-      return describeMissedPoint(view, volume, { ...question, subject: 'this deployment' }) ?? []
-    })
-  const join = (texts: readonly string[]): string => (texts[0] ? `: ${texts.join('; ')}` : '')
-  return history.map(({ number, createdMs, author, changes }) => ({
-    Kind: 'deployment',
-    Text: `revision ${number}${author && ` by ${author}`}${join([...listMissed(createdMs), ...changes])}`,
-    Volumes: [],
-    Revision: number,
-    wallMs: createdMs,
-    asOfWallMs: createdMs,
-  }))
-}
-
-/** A checkpoint has the time of its deployment, and the stable sort puts it before that. */
-function listCheckpoints(view: View, volumes: readonly SwarmVolume[]): readonly Event[] {
-  return groupById(volumes, (volume) => listPoints(view, volume)).map(([point, Volumes]) => ({
-    Kind: point.backupId === '' ? 'checkpoint' : 'backup',
-    Text: CAUSES[point.cause],
-    Volumes,
-    IsRegular: point.cause === 'period',
-    wallMs: point.asOfWallMs,
-    asOfWallMs: point.asOfWallMs,
-    id: point.id,
-  }))
-}
-
-function listBackupEvents(volumes: readonly SwarmVolume[], listings: Listings): readonly Event[] {
-  const backups = volumes
-    .flatMap((volume) =>
-      backupsOf(listings, volume)
-        .filter(
-          ({ id }) =>
-            !stateOf(volume).points.some(({ backupId }) => backupId && id.startsWith(backupId)),
-        )
-        .map((backup) => ({ ...backup, name: volume.name })),
-    )
-    .sort((a, b) => a.wallMs - b.wallMs)
+/** A revision comes after the points of all earlier ones, whatever the clock has said. */
+function listDeployments(view: View, name: string): readonly Event[] {
+  const revisions = listRevisions(view, name)
+  const lasts = listLastPoints(view, name)
   const events: Event[] = []
-  let firstMs = 0
-  for (const { id, wallMs, name } of backups) {
-    const last = events.at(-1)
-    const isSame = last && wallMs < firstMs + BACKUP_SPREAD_MS && !last.Volumes.includes(name)
-    if (!isSame) firstMs = wallMs
-    const Volumes = [...(isSame ? (events.pop()?.Volumes ?? []) : []), name].sort()
-    const times = { wallMs, asOfWallMs: wallMs, id: id.slice(0, BACKUP_ID_LENGTH) }
-    events.push({ Kind: 'backup', Text: 'in the repository', Volumes, IsRegular: true, ...times })
+  for (const { number, createdMs, author, changes } of revisions[0]?.history.toReversed() ?? []) {
+    const before = lasts.get(number - 1)
+    const { verification } = revisions.find(({ revision }) => revision === number) ?? {}
+    const times = [events.at(-1)?.ms, before?.takenMs, verification?.startedClusterMs]
+    events.push({
+      Kind: 'deployment',
+      Text: `revision ${number}${author && ` by ${author}`}${changes[0] ? `: ${changes.join('; ')}` : ''}`,
+      Volumes: [],
+      Revision: number,
+      ms: Math.max(...times.map((ms) => ms ?? 0)),
+      wallMs: createdMs,
+      point: before && isFinal(before) ? before : undefined,
+    })
   }
   return events
+}
+
+function listPointEvents(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  listings: Listings,
+): readonly Event[] {
+  const stored = new Set(volumes.flatMap((volume) => listPoints(view, volume)))
+  const replaced = new Set<string>()
+  const listOwn = (volume: SwarmVolume): readonly Checkpoint[] => {
+    const backups = listBackupPoints(view, listings, volume)
+    const points = [...listPoints(view, volume), ...backups]
+    for (const { id } of new Set(points).difference(
+      new Set(listLine(view, volume, undefined, backups)),
+    ))
+      replaced.add(id)
+    return points
+  }
+  return groupById(volumes, listOwn).map(([point, Volumes]) => {
+    const text = stored.has(point) ? CAUSES[point.cause] : 'in the repository'
+    const isReplaced = replaced.has(point.id)
+    return {
+      Kind: point.backupId === '' ? 'checkpoint' : 'backup',
+      Text: isReplaced ? `${text}; its data was replaced later` : text,
+      Volumes,
+      IsRegular: point.cause === 'period',
+      IsReplaced: isReplaced || undefined,
+      ...instantOf(point),
+      point,
+    }
+  })
 }
 
 function listFailovers(view: View, volumes: readonly SwarmVolume[]): readonly Event[] {
   const listOwn = ({ outcomes }: SwarmVolume): SwarmVolume['outcomes'] =>
     outcomes.filter(({ kind, error }) => kind === 'promote' && error === '')
-  return groupById(volumes, listOwn).map(([{ fromNodeId, toNodeId, startedWallMs }, Volumes]) => ({
-    Kind: 'failover',
-    Text: `${nameOfNodeId(view, toNodeId)} took over from ${nameOfNodeId(view, fromNodeId)}`,
-    Volumes,
-    wallMs: startedWallMs,
-    asOfWallMs: startedWallMs,
-  }))
+  return groupById(volumes, listOwn).map(([outcome, Volumes]) => {
+    const { fromNodeId, toNodeId, endedMs: ms, startedWallMs: wallMs } = outcome
+    const [point] = volumes.flatMap((each) => listLine(view, each, { ms: ms - 1, wallMs }))
+    const Text = `${nameOfNodeId(view, toNodeId)} took over from ${nameOfNodeId(view, fromNodeId)}`
+    return { Kind: 'failover', Text, Volumes, ms, wallMs, point }
+  })
 }
 
-function listRewinds(volumes: readonly SwarmVolume[]): readonly Event[] {
+function listRewinds(view: View, volumes: readonly SwarmVolume[]): readonly Event[] {
   return groupById(volumes, (volume) => stateOf(volume).outcomes).map(([outcome, Volumes]) => {
     const { id, error, hasBegun, author, targetWallMs, endedWallMs } = outcome
     const undoId = findUndoId(volumes, id)
     const failure = hasBegun ? 'may have gone back only in part' : 'did not go back'
     const target = formatTime(getShownWallMs(volumes, targetWallMs)).replace(/\.\d+Z$/, 'Z')
-    const undo = volumes.flatMap((each) => stateOf(each).points).find((each) => each.id === undoId)
     return {
       Kind: 'rewind',
       Text: error
         ? `${failure} to ${target}: ${error}`
         : `went back to ${target}${author && `, by ${author}`}`,
       Volumes,
+      ms: outcome.endedMs,
       wallMs: endedWallMs,
-      asOfWallMs: undo?.asOfWallMs ?? 0,
-      id: undoId ?? '',
+      point: volumes.flatMap((each) => listPoints(view, each)).find((each) => each.id === undoId),
     }
   })
 }

@@ -7,7 +7,7 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyStackRollback } from '../../proto/gen/control.ts'
 import { UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
 import { CheckpointSwarm, type Services, SUPPORT } from '../../test/checkpoint-swarm.ts'
-import { findPointAt, getDeployedWallMs } from '../model/checkpoints/revisions.ts'
+import { getDeployedWallMs } from '../model/checkpoints/revisions.ts'
 import { getMethod } from '../model/checkpoints/sets.ts'
 import { listStackHistory } from '../model/history/stack-history.ts'
 import { listRevisions } from '../model/stacks.ts'
@@ -33,7 +33,7 @@ test('an automatic rollback leaves the data, and names the command that returns 
   const failed = listRevisions(swarm.view, 'shop').find(({ revision }) => revision === 2)
   expect(failed?.verification?.notes).toEqual([
     'job shop_migrate has run, and its changes to the data stay',
-    `to return the data too, run: tsswarm stack rollback --with-data --at ${findPointAt(swarm.view, 'shop', getDeployedWallMs(swarm.view, 'shop'))} shop`,
+    `to return the data too, run: tsswarm stack rollback --with-data --at ${swarm.state().deployedPointId} shop`,
   ])
   expect(swarm.data.get('data')).toBe('v2')
 

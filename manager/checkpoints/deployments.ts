@@ -4,14 +4,17 @@
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
-import type { CheckpointCause } from '../../proto/gen/checkpoints.ts'
+import type { Checkpoint, CheckpointCause } from '../../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
+import { getOrigin } from '../model/checkpoints/origin.ts'
 import {
   getMethod,
   isAwaited,
   listReachable,
+  listSet,
   stateOf,
   withState,
 } from '../model/checkpoints/sets.ts'
@@ -27,11 +30,11 @@ import {
 import { isDead } from '../model/task.ts'
 import { listChanged } from '../requests/dependencies.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
-import type { Change } from '../store/change.ts'
+import { type Change, changedId } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { withWish } from './rounds.ts'
+import { findAwaitedId, withWish } from './rounds.ts'
 
 /** Docker's client deploys a stack service by service. Such updates count as one deployment. */
 const SERIES_MS = 10 * SECOND_MS
@@ -61,21 +64,26 @@ export function withCheckpoints(
     (each) => each.nodeId && (each.production || getMethod(view, each) !== 'none'),
   )
   const isOfSeries = (volume: SwarmVolume): boolean =>
-    body?.kind !== 'stackDeploy' && context.wallMs - stateOf(volume).deployedWallMs < SERIES_MS
+    body?.kind !== 'stackDeploy' && isDeploying(volume, context.now)
   const isNew = cause === 'deployment' && !volumes.every(isOfSeries)
-  const wished = volumes.map((volume): Change => {
-    const noted = isNew ? withState(volume, { deployedWallMs: context.wallMs }) : volume
-    const object = getMethod(view, volume) === 'none' ? noted : withWish(noted, cause, context)
-    return { kind: 'update', table: 'volumes', object }
-  })
+  const wished = [...Map.groupBy(volumes, getSetKey)]
+    .flatMap(([key, set]) => withWishes(view, key, set, { cause, isNew }, context))
+    .map((object): Change => ({ kind: 'update', table: 'volumes', object }))
   draft.apply(wished)
   const waits = changed
     .filter((each) => renewed.includes(each) || awaitsCheckpoint(view.services.get(each.id)))
     .filter((each) => !awaitsCheckpoint(each) && listReachable(draft.view, each).some(isAwaited))
   const held = new Map(waits.map((each) => [each.id, withWait(view, each)]))
-  const stacks = isNew && body?.kind !== 'stackDeploy' ? renewed.map(findStackName) : []
+  const stacks = changes.some(({ table }) => table === 'stacks')
+    ? []
+    : [
+        ...(isNew ? renewed.map(findStackName) : []),
+        ...listUnsaved(view, draft.view, changes, context.now),
+      ]
   return [
-    ...[...new Set(stacks)].flatMap((stack) => (stack ? saveRevision(view, stack, context) : [])),
+    ...[...new Set(stacks)].flatMap((stack) =>
+      stack && body?.kind !== 'stackDeploy' ? saveRevision(view, stack, context) : [],
+    ),
     // The wishes come first, because a large write takes several log entries.
     ...wished,
     ...changes.map((change) =>
@@ -84,6 +92,59 @@ export function withCheckpoints(
         : change,
     ),
   ]
+}
+
+function withWishes(
+  view: View,
+  key: string,
+  volumes: readonly SwarmVolume[],
+  { cause, isNew }: { readonly cause: CheckpointCause; readonly isNew: boolean },
+  context: HandlerContext,
+): readonly SwarmVolume[] {
+  const { now, wallMs, random } = context
+  const takers = volumes.filter((volume) => getMethod(view, volume) !== 'none')
+  const needsId = cause === 'deployment' && takers.length > 0
+  const id = needsId
+    ? (takers.map(findAwaitedId).find(Boolean) ?? newCheckpointId(wallMs, random))
+    : ''
+  const formerOrigin = getOrigin(view, key, [])
+  const deployed = isNew && { deployedMs: now, deployedWallMs: wallMs, deployedPointId: id }
+  return volumes.map((volume) => {
+    const noted = withState(volume, { formerOrigin, ...deployed })
+    return takers.includes(volume) ? withWish(noted, cause, context, id) : noted
+  })
+}
+
+function isDeploying(volume: SwarmVolume, now: number): boolean {
+  const { deployedMs } = stateOf(volume)
+  return deployedMs > 0 && now - deployedMs < SERIES_MS
+}
+
+/** Returns the stacks that leave specs which a point needs, and which no revision has. */
+function listUnsaved(
+  before: View,
+  after: View,
+  changes: readonly Change[],
+  now: number,
+): readonly string[] {
+  const stacks = changes.flatMap((change) => {
+    const service = change.table === 'services' && before.services.get(changedId(change))
+    return (service && findStackName(service)) || []
+  })
+  return [...new Set(stacks)].filter((stack) => {
+    const volumes = listSet(before, stack)
+    if (volumes.length === 0 || volumes.some((each) => isDeploying(each, now))) return false
+    const { changesSum, revision } = getOrigin(before, stack, [])
+    const isNeeded = ({ origin }: Checkpoint): boolean =>
+      origin?.changesSum === changesSum && origin.revision === revision
+    const next = getOrigin(after, stack, [])
+    return (
+      changesSum !== 0 &&
+      next.stack === stack &&
+      next.changesSum !== changesSum &&
+      volumes.some((each) => stateOf(each).points.some(isNeeded))
+    )
+  })
 }
 
 function startsNewTasks(view: View, service: Service): boolean {

@@ -11,6 +11,7 @@ import {
   type CheckpointResult,
   emptyCheckpoint,
   emptyCheckpointJob,
+  emptyPointOrigin,
 } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getIdWallMs, thinOut } from '../../rules/data/checkpoints.ts'
@@ -198,7 +199,9 @@ function withHeld(
     .map(({ id }): Checkpoint => {
       const idWallMs = getIdWallMs(id)
       const takenMs = Math.max(0, Math.min(now, now - (wallMs - idWallMs)))
-      return { ...emptyCheckpoint, id, wallMs: idWallMs, asOfWallMs: idWallMs, takenMs }
+      // The node knows neither the code that wrote this data, nor whether other volumes share its instant.
+      const unknown = { ...emptyCheckpoint, origin: emptyPointOrigin, isApart: true }
+      return { ...unknown, id, wallMs: idWallMs, asOfWallMs: idWallMs, takenMs }
     })
   const points = [...known, ...found]
     .map((point) => {

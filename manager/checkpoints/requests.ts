@@ -11,7 +11,8 @@ import {
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getSetKey, UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
-import { findPointById, listPoints } from '../model/checkpoints/points.ts'
+import { findRevisionOf } from '../model/checkpoints/origin.ts'
+import { findPointById, findSourcePoint, listPoints } from '../model/checkpoints/points.ts'
 import { describeLostRevision, findRevisionAt } from '../model/checkpoints/revisions.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -127,7 +128,13 @@ function refuseLossOfUndo(view: View, volume: SwarmVolume, source: RewindSource)
 
 function getRevision(
   draft: Draft,
-  { stack, asOfWallMs, expectedRevision }: RewindBegin & { readonly stack: string },
+  {
+    stack,
+    sources,
+    revision,
+    asOfWallMs,
+    expectedRevision,
+  }: RewindBegin & { readonly stack: string },
   context: HandlerContext,
 ): number {
   const present = listRevisions(draft.view, stack)[0]?.revision ?? 0
@@ -136,10 +143,14 @@ function getRevision(
       'aborted',
       `stack ${stack} has revision ${present}, not ${expectedRevision}: somebody else has deployed it in the meantime`,
     )
-  return (
-    findRevisionAt(saveOtherChanges(draft, stack, context), stack, asOfWallMs) ??
-    refuse(describeLostRevision(stack))
-  )
+  const view = saveOtherChanges(draft, stack, context)
+  const [newest] = sources
+    .flatMap((source) => findSourcePoint(getVolume(view, source.volume), source) ?? [])
+    .sort((a, b) => b.takenMs - a.takenMs)
+  const own = newest?.origin
+    ? findRevisionOf(view, stack, newest.origin)
+    : findRevisionAt(view, stack, asOfWallMs)
+  return (revision || own) ?? refuse(describeLostRevision(stack))
 }
 
 /** Both sides need the checkpoint, because the mirror must finish if the home is lost half-way. */

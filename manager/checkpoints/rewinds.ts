@@ -13,7 +13,7 @@ import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/
 import type { Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { hasPoint } from '../model/checkpoints/points.ts'
+import { findSourcePoint, hasPoint } from '../model/checkpoints/points.ts'
 import { hasVoidRewind } from '../model/checkpoints/rewinding.ts'
 import { findObstacle, getMethod, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
@@ -244,7 +244,9 @@ function withEnd({ now, wallMs }: Moment, volume: SwarmVolume, error: string): S
     id,
     error,
     hasBegun,
+    endedMs: now,
     endedWallMs: wallMs,
+    targetMs: (source && findSourcePoint(volume, source)?.takenMs) ?? 0,
     targetWallMs,
     undoId,
     author,

@@ -19,6 +19,7 @@ import {
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
+import { getOrigin } from '../model/checkpoints/origin.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -66,12 +67,25 @@ export function withWish(
   volume: SwarmVolume,
   cause: CheckpointCause,
   { now, wallMs }: Pick<Moment, 'now' | 'wallMs'>,
+  pointId = '',
 ): SwarmVolume {
-  const { wish, round } = stateOf(volume)
-  if (cause === 'deployment' && round?.isAwaited && round.point?.cause === cause) return volume
+  const { wish } = stateOf(volume)
+  if (pointId !== '' && hasBegun(volume, pointId)) return volume
   const isStronger = cause === 'rewind' || (cause === 'deployment' && wish?.cause !== 'rewind')
-  const next = wish ?? { cause, sinceMs: now, asOfWallMs: wallMs }
-  return withState(volume, { wish: isStronger ? { ...next, cause } : next })
+  const next = wish ?? { cause, sinceMs: now, asOfWallMs: wallMs, pointId }
+  return withState(volume, { wish: isStronger ? { ...next, cause, pointId } : next })
+}
+
+/** Returns the id of the point for which the tasks of a deployment still wait. */
+export function findAwaitedId(volume: SwarmVolume): string | undefined {
+  const { wish, round } = stateOf(volume)
+  if (round?.isAwaited && round.point?.cause === 'deployment') return round.point.id
+  return (wish?.cause === 'deployment' && wish.pointId) || undefined
+}
+
+function hasBegun(volume: SwarmVolume, id: string): boolean {
+  const { points, round } = stateOf(volume)
+  return [...points, round?.point].some((point) => point?.id === id)
 }
 
 export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
@@ -240,12 +254,17 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
     (!isHomeLost(view, volume) || hasCompleteMirror(volume))
   if (wished.some((volume) => findDelay(volume) !== undefined && mayWait(volume))) return volumes
   const takers = wished.filter((each) => !findDelay(each) && getMethod(view, each) === 'checkpoint')
-  const id = newCheckpointId(moment.wallMs, moment.random)
+  const commonId = newCheckpointId(moment.wallMs, moment.random)
   return volumes.map((stored) => {
     const { wish } = stateOf(stored)
     if (wish === undefined) return stored
     const volume = withState(stored, { wish: undefined })
-    const point = { ...newPoint(moment, id), cause: wish.cause, asOfWallMs: wish.asOfWallMs }
+    const id = wish.pointId || commonId
+    const earlier = volumes.filter((each) => each !== stored && hasBegun(each, id))
+    const members = [...earlier, ...wished.filter((each) => getMethod(view, each) !== 'none')]
+    const { cause, asOfWallMs } = wish
+    const isApart = earlier.length > 0
+    const point = { ...newPoint(moment, id, volume, members), cause, asOfWallMs, isApart }
     if (takers.includes(stored)) return begin(moment, volume, point, takers.length === 1)
     const delay = findDelay(stored)
     const begun = delay ?? (getMethod(view, volume) === 'none' ? '' : backUp(moment, volume, point))
@@ -278,7 +297,9 @@ function beginIfDue(moment: Moment, volumes: Volumes): Volumes {
   const dueMs = known.length === 0 ? now + FIRST_MS : Math.min(...known)
   const isDue = now >= dueMs && !volumes.some(isRewinding)
   const takers = used.filter((each) => isDue && !stateOf(each).round && !findObstacle(view, each))
-  const point = takers[0] && newPoint(moment, newCheckpointId(moment.wallMs, moment.random))
+  const [first] = takers
+  const point =
+    first && newPoint(moment, newCheckpointId(moment.wallMs, moment.random), first, takers)
   const nextMs = isDue ? now + CHECKPOINT_EVERY_MS : dueMs
   return volumes.map((volume) => {
     if (point && takers.includes(volume)) return begin(moment, volume, point, takers.length === 1)
@@ -287,8 +308,18 @@ function beginIfDue(moment: Moment, volumes: Volumes): Volumes {
   })
 }
 
-function newPoint({ now, wallMs }: Moment, id: string): Checkpoint {
-  return { ...emptyCheckpoint, id, wallMs, asOfWallMs: wallMs, takenMs: now }
+function newPoint(
+  { view, now, wallMs }: Moment,
+  id: string,
+  volume: SwarmVolume,
+  members: Volumes,
+): Checkpoint {
+  const origin = getOrigin(
+    view,
+    getSetKey(volume),
+    members.map((each) => each.id),
+  )
+  return { ...emptyCheckpoint, id, wallMs, asOfWallMs: wallMs, takenMs: now, origin }
 }
 
 function begin(
@@ -314,8 +345,8 @@ function backUp(moment: Moment, stored: SwarmVolume, point: Checkpoint): SwarmVo
   const backup = { ...own, stop, command: stop ? [] : own.command }
   // An operation cannot take the place of another one in the same change.
   if (stored.operation?.kind === 'backup') {
-    const { cause, asOfWallMs } = point
-    const wish = { cause, sinceMs: now, asOfWallMs }
+    const { cause, asOfWallMs, id: pointId } = point
+    const wish = { cause, sinceMs: now, asOfWallMs, pointId }
     return withState(abandonOperation(moment, stored), { wish })
   }
   const plan = planBackup(view, withState(stored, { rewind: undefined }), backup)

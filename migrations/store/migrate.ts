@@ -14,6 +14,7 @@ import type { Change } from '../../manager/store/change.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import { markPresentBuilders } from './builders.ts'
+import { migratePoints } from './points.ts'
 import { addReasonCodes } from './reasons.ts'
 import { migrateServices } from './services.ts'
 import { migrateCluster, migrateVolumes } from './volumes.ts'
@@ -24,6 +25,7 @@ const STEPS: readonly (readonly [number, (view: View, random: Random) => readonl
   [8, addReasonCodes],
   [8, migrateServices],
   [8, migrateVolumes],
+  [8, migratePoints],
 ]
 
 /** Returns the changes that bring the data to this build's version, or none if it has that version. */
@@ -42,5 +44,8 @@ export function migrate(view: View, random: Random): readonly Change[] {
 /** Returns the changes that need not wait for the last manager, because the previous version reads them. */
 export function migrateEarly(view: View): readonly Change[] {
   const [cluster] = view.clusters.list()
-  return cluster !== undefined && cluster.clusterVersion < 8 ? addReasonCodes(view) : []
+  if (cluster === undefined || cluster.clusterVersion >= 8) return []
+  const draft = new Draft(view)
+  for (const step of [addReasonCodes, migratePoints]) draft.apply(step(draft.view))
+  return draft.changes
 }

@@ -28,6 +28,7 @@ const TimelineEntry = object(
     AsOf: about(time, 'the time for a preview of this entry; present with Point'),
     Revision: about(integer, 'that a deployment has made'),
     IsRegular: about(flag, 'whether only a schedule has made it'),
+    IsReplaced: about(flag, 'whether a later rewind, restore or adoption has given its data up'),
   },
 )
 
@@ -78,8 +79,14 @@ const RewindSourceJson = object(
 )
 
 const RewindRequest = object(
-  { Sources: list(RewindSourceJson), AsOf: about(time, 'chooses the revision of a stack') },
-  { ExpectedRevision: about(count, 'refuse unless this is the newest revision') },
+  {
+    Sources: list(RewindSourceJson),
+    AsOf: about(time, 'chooses the revision for a backup that names none'),
+  },
+  {
+    ExpectedRevision: about(count, 'refuse unless this is the newest revision'),
+    Revision: about(count, 'the one that the services get; by default, that of the newest point'),
+  },
 )
 
 export type RewindPlan = Infer<typeof RewindPlan>

@@ -2,6 +2,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import type { CheckpointChange } from '../../../proto/gen/checkpoints.ts'
 import type { Input } from '../../../rules/api/operations.ts'
+import { listAcceptedLosses } from '../../access/accepted-losses.ts'
 import type { Route } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { planRewind } from '../../timeline/rewind-plan.ts'
@@ -36,6 +37,7 @@ function newRoutes(kind: Subject['kind']): readonly Route[] {
         { view, wallMs: api.wallMs() },
         getSubject(view, kind, name),
         body,
+        listAcceptedLosses(ask),
       )
     }),
     serve(`POST /${kind}s/:name/rewind`, async (api, _ask, { name, body }) => {
@@ -55,6 +57,7 @@ function toRewind(body: Input<'POST /stacks/:name/rewind'>['body']): CheckpointC
     sources,
     asOfWallMs: parseTime(body.AsOf),
     expectedRevision: body.ExpectedRevision,
+    revision: body.Revision ?? 0,
   }
   return { kind: 'rewind', rewind }
 }

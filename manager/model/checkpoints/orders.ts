@@ -13,7 +13,7 @@ import {
 import { CHECKPOINT_ID, CHECKPOINTS_MAX } from '../../../rules/data/checkpoints.ts'
 import type { View } from '../../store/view.ts'
 import { getPeerAddr } from '../node.ts'
-import { listPinned } from './points.ts'
+import { listKept, listPinned } from './points.ts'
 import { hasVoidRewind } from './rewinding.ts'
 import { stateOf, withState } from './sets.ts'
 
@@ -67,6 +67,8 @@ function toOrder(view: View, volume: SwarmVolume, job: CheckpointJob): VolumeOrd
       checkpointId,
       dropIds,
       pinnedIds: listPinned(volume),
+      keptIds: listKept(volume),
+      isEarly: false,
       isAlone: round?.isAlone ?? false,
       // After a restore of the managers, a task that they do not know may still be stopping.
       awaitsStops: step === 'prepare' && round?.point?.cause === 'rewind',

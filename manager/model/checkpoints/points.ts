@@ -1,5 +1,5 @@
 /** Finds the points to which a volume can go back now. */
-import type { Checkpoint } from '../../../proto/gen/checkpoints.ts'
+import type { Checkpoint, RewindSource } from '../../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { isNodeUp } from '../volumes/homes.ts'
@@ -20,38 +20,7 @@ export function findPoint(
   volume: SwarmVolume,
   atWallMs: number = Number.POSITIVE_INFINITY,
 ): Checkpoint | undefined {
-  const points = listPoints(view, volume).filter(({ asOfWallMs }) => asOfWallMs <= atWallMs)
-  return points.toSorted((a, b) => a.asOfWallMs - b.asOfWallMs).at(-1)
-}
-
-/** The data of a volume was replaced, by that of an earlier time or by a backup. */
-export type Return = { readonly endedWallMs: number } & (
-  | { readonly kind: 'rewind'; readonly targetWallMs: number }
-  | { readonly kind: 'restore'; readonly backupId: string }
-)
-
-/** Returns the last return up to this time. A point from before it has data that was given up. */
-export function findReturn(volume: SwarmVolume, atWallMs: number): Return | undefined {
-  const restores = volume.outcomes
-    .filter(({ kind, error }) => kind === 'restore' && error === '')
-    .map(
-      ({ endedWallMs, snapshot }): Return => ({ kind: 'restore', endedWallMs, backupId: snapshot }),
-    )
-  const rewinds = stateOf(volume)
-    .outcomes.filter(({ error }) => error === '')
-    .map(({ endedWallMs, targetWallMs }): Return => ({ kind: 'rewind', endedWallMs, targetWallMs }))
-  return [...restores, ...rewinds]
-    .filter(({ endedWallMs }) => endedWallMs <= atWallMs)
-    .toSorted((a, b) => a.endedWallMs - b.endedWallMs)
-    .at(-1)
-}
-
-/** Returns whether going back has, up to `atWallMs`, given up the data of the instant `wallMs`. */
-export function isGivenUp(volume: SwarmVolume, wallMs: number, atWallMs: number): boolean {
-  const last = findReturn(volume, atWallMs)
-  if (last === undefined || wallMs >= last.endedWallMs) return false
-  if (last.kind === 'restore' || wallMs > last.targetWallMs) return true
-  return isGivenUp(volume, wallMs, Math.min(last.targetWallMs, last.endedWallMs - 1))
+  return listPoints(view, volume).findLast(({ asOfWallMs }) => asOfWallMs <= atWallMs)
 }
 
 /** Returns the time under which users know the point whose data is from this instant. */
@@ -64,8 +33,36 @@ export function findPointById(volume: SwarmVolume, id: string): Checkpoint | und
   return stateOf(volume).points.find((point) => point.id === id && !point.isDropped)
 }
 
+/** Returns the stored point that the source of a rewind names. */
+export function findSourcePoint(
+  volume: SwarmVolume,
+  { checkpointId, backupId }: Pick<RewindSource, 'checkpointId' | 'backupId'>,
+): Checkpoint | undefined {
+  return backupId === ''
+    ? findPointById(volume, checkpointId)
+    : stateOf(volume).points.find((point) => point.backupId === backupId)
+}
+
 export function hasPoint(volume: SwarmVolume, id: string, nodeId: string): boolean {
   return findPointById(volume, id)?.nodeIds.includes(nodeId) === true
+}
+
+/** Returns whether the point was made just before other code or other data took over. */
+export function isFinal({ cause }: Pick<Checkpoint, 'cause'>): boolean {
+  return cause === 'deployment' || cause === 'rollback' || cause === 'rewind'
+}
+
+/**
+ * Returns the checkpoints that give way last, the least important first. Only an undo point has data
+ * that the volume itself has given up. A checkpoint counts before it is made.
+ */
+export function listKept(volume: SwarmVolume): readonly string[] {
+  const { points, round } = stateOf(volume)
+  const kept = [...points, round?.point ?? []]
+    .flat()
+    .filter((point) => isFinal(point) && !point.isDropped && point.backupId === '')
+    .sort((a, b) => Number(a.cause === 'rewind') - Number(b.cause === 'rewind'))
+  return [...new Set(kept.map(({ id }) => id))]
 }
 
 /** Returns the backups that retention must spare. */

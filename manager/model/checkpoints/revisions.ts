@@ -1,55 +1,81 @@
-/** Finds the code that belongs to a stack's data of some time. */
+/** Finds the points that belong to a revision of a stack. `origin.ts` looks the other way. */
+import type { Checkpoint } from '../../../proto/gen/checkpoints.ts'
 import type { View } from '../../store/view.ts'
 import { listRevisions } from '../stacks.ts'
-import { listPoints } from './points.ts'
+import { findRevisionOf } from './origin.ts'
+import { isFinal, listPoints } from './points.ts'
 import { listSet, stateOf } from './sets.ts'
 
-/** Returns the revision that the stack had just before this time, unless it is not stored any more. */
+/**
+ * Returns the revision that the stack had just before this time. It is only for data that names no
+ * revision, such as an old backup. The answer is unknown if the clock has stepped back over that time.
+ */
 export function findRevisionAt(view: View, stack: string, wallMs: number): number | undefined {
-  const revisions = listRevisions(view, stack)
-  const history = revisions[0]?.history ?? []
+  const history = listRevisions(view, stack)[0]?.history ?? []
   const at = history.findIndex(({ createdMs }) => createdMs < wallMs)
   const { number } = history[at] ?? {}
   // The last good revision outlives those after it, and one of them may have run at that time.
   const hasGap = at > 0 && history[at - 1]?.number !== (number ?? 0) + 1
-  return hasGap ? undefined : number
+  const isAmbiguous = history.slice(at + 1).some(({ createdMs }) => createdMs >= wallMs)
+  return hasGap || isAmbiguous ? undefined : number
 }
 
-/** Returns the revisions that undo a rewind, each with the next one, which shows when it has ended. */
+/** Returns the revisions that undo a rewind. */
 export function listUndoRevisions(view: View, stack: string): readonly number[] {
-  const points = listSet(view, stack).flatMap((volume) => stateOf(volume).points)
-  const times = points.flatMap((each) =>
-    each.cause === 'rewind' && !each.isDropped ? each.asOfWallMs : [],
-  )
-  return [...new Set(times)]
-    .flatMap((wallMs) => findRevisionAt(view, stack, wallMs) ?? [])
-    .flatMap((number) => [number, number + 1])
+  return listSet(view, stack)
+    .flatMap((volume) => stateOf(volume).points)
+    .filter(({ cause, isDropped }) => cause === 'rewind' && !isDropped)
+    .flatMap(({ origin }) => findRevisionOf(view, stack, origin) ?? [])
 }
 
 /** Returns when the stack's last deployment was asked for, or 0 if that is not known. */
 export function getDeployedWallMs(view: View, stack: string): number {
-  const noted = Math.max(0, ...listSet(view, stack).map((each) => stateOf(each).deployedWallMs))
-  return noted || (listRevisions(view, stack)[0]?.history[0]?.createdMs ?? 0)
+  const states = listSet(view, stack).map(stateOf)
+  const last = states
+    .sort((a, b) => a.deployedMs - b.deployedMs || a.deployedWallMs - b.deployedWallMs)
+    .at(-1)
+  return last?.deployedWallMs || (listRevisions(view, stack)[0]?.history[0]?.createdMs ?? 0)
+}
+
+/** Returns the newest point of each revision that has one. */
+export function listLastPoints(view: View, stack: string): ReadonlyMap<number, Checkpoint> {
+  const points = listSet(view, stack)
+    .flatMap((volume) => listPoints(view, volume))
+    .sort((a, b) => a.takenMs - b.takenMs)
+  const byOrigin = Map.groupBy(points, ({ origin }) => `${origin?.revision} ${origin?.changesSum}`)
+  const lasts = [...byOrigin.values()].flatMap((each) => each.slice(-1))
+  return new Map(
+    lasts
+      .sort((a, b) => a.takenMs - b.takenMs)
+      .flatMap((point) => {
+        const revision = findRevisionOf(view, stack, point.origin)
+        return revision === undefined ? [] : [[revision, point] as const]
+      }),
+  )
+}
+
+/** Returns the point with the data of the last moment of a revision. */
+export function findFinalPoint(view: View, stack: string, number: number): Checkpoint | undefined {
+  const point = listLastPoints(view, stack).get(number)
+  return point && isFinal(point) ? point : undefined
 }
 
 /**
- * Returns when the failed deployments began that the managers have undone, one after the other, up to
- * this revision. Each has changed the data, so only the point before the first one is free of them.
+ * Returns the point before the failed deployments that the managers have undone, one after the other,
+ * up to this revision. Each has changed the data, so only the point before the first one is free of them.
  */
-export function findFirstTryWallMs(view: View, stack: string, number: number): number | undefined {
-  const revisions = listRevisions(view, stack)
-  const failed = revisions.find(({ verification }) => verification?.rollbackRevision === number)
-  const entry = revisions[0]?.history.find((each) => each.number === failed?.revision)
-  if (failed?.verification === undefined || entry === undefined) return undefined
-  const earlier = findFirstTryWallMs(view, stack, failed.verification.formerRevision)
-  return earlier !== undefined && findPointAt(view, stack, earlier) ? earlier : entry.createdMs
-}
-
-/** Returns the id of the point that was made before the deployment of this time. */
-export function findPointAt(view: View, stack: string, wallMs?: number): string | undefined {
-  return listSet(view, stack)
-    .flatMap((volume) => listPoints(view, volume))
-    .find(({ asOfWallMs }) => asOfWallMs === wallMs)?.id
+export function findFirstTryPoint(
+  view: View,
+  stack: string,
+  number: number,
+): Checkpoint | undefined {
+  const { verification } =
+    listRevisions(view, stack).find((each) => each.verification?.rollbackRevision === number) ?? {}
+  if (verification === undefined) return undefined
+  const { formerRevision } = verification
+  return (
+    findFirstTryPoint(view, stack, formerRevision) ?? findFinalPoint(view, stack, formerRevision)
+  )
 }
 
 export function describeLostRevision(

@@ -7,7 +7,7 @@ import { nameOfSpec } from '../../../proto/object-name.ts'
 import { newMessage } from '../../../rules/reasons/codes.ts'
 import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
-import { findFirstTryWallMs, findPointAt } from '../checkpoints/revisions.ts'
+import { findFinalPoint, findFirstTryPoint } from '../checkpoints/revisions.ts'
 import { findTakenPort } from '../claims/ports.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
@@ -46,9 +46,8 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   )
   const after = withServices(view, target, specs)
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
-  const replacedWallMs = revisions[0]?.history.find((each) => each.number === number + 1)?.createdMs
-  const point = findPointAt(view, name, replacedWallMs)
-  const first = findPointAt(view, name, findFirstTryWallMs(view, name, number))
+  const point = findFinalPoint(view, name, number)?.id
+  const first = findFirstTryPoint(view, name, number)?.id
   const hasChangedData =
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
   const command = `tsswarm stack rollback --with-data --at ${first ?? point} ${name}`

@@ -20,7 +20,7 @@ import { emptySwarmVolume, type SwarmVolume } from '../../../proto/gen/volumes.t
 import { mayExpandTo } from '../../../rules/volume-mounts.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { findReturn, isGivenUp, listPoints } from '../checkpoints/points.ts'
+import { type Instant, listLine, newBackupPoint, PRESENT, toInstant } from '../checkpoints/line.ts'
 import { isGlobal } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -64,13 +64,14 @@ export function chooseCopies(
   if (namesakes.length > COPIES_MAX)
     throw refusal(`a preview may copy at most ${COPIES_MAX} volumes, not ${namesakes.length}`)
   const sources = namesakes.flatMap(({ sourceName }) => findVolume(view, sourceName) ?? [])
-  const sharedId = findSharedPoint(view, sources, data.atWallMs || Infinity)
+  const at = data.atWallMs === 0 ? PRESENT : toInstant(view, sources, data.atWallMs)
+  const sharedId = findSharedPoint(view, sources, at)
   const refusals = new Refusals()
   const wishes = namesakes.flatMap(
     (each) =>
       refusals.attempt(() => {
         checkTarget(view, settings, each, namesakes)
-        return toWish(view, each, data.atWallMs, sharedId)
+        return toWish(view, each, at, sharedId)
       }) ?? [],
   )
   refusals.throwAny()
@@ -141,33 +142,21 @@ function mayMount({ spec, previousSpec }: Service, name: string): boolean {
     )
 }
 
-/** Returns the points that led to the data that the volume had at this time, oldest first. */
-function listAncestors(view: View, source: SwarmVolume, atWallMs: number): readonly Checkpoint[] {
-  return listPoints(view, source)
-    .filter((each) => each.asOfWallMs <= atWallMs && !isGivenUp(source, each.wallMs, atWallMs))
-    .toSorted((a, b) => a.asOfWallMs - b.asOfWallMs)
-}
-
-/** Returns the id of the newest checkpoint that all volumes with checkpoints have. */
+/** Returns the id of the newest checkpoint that all volumes with checkpoints have from one instant. */
 function findSharedPoint(
   view: View,
   sources: readonly SwarmVolume[],
-  atWallMs: number,
+  at: Instant,
 ): string | undefined {
-  const lists = sources
-    .map((source) => listAncestors(view, source, atWallMs).filter((each) => each.backupId === ''))
+  const lines = sources
+    .map((source) => listLine(view, source, at).filter((each) => each.backupId === ''))
     .filter((points) => points.length > 0)
-  return lists[0]?.findLast(({ id }) =>
-    lists.every((points) => points.some((each) => each.id === id)),
-  )?.id
+  const isShared = ({ id }: Checkpoint): boolean =>
+    lines.every((points) => points.some((each) => each.id === id && !each.isApart))
+  return lines.length > 1 ? lines[0]?.find(isShared)?.id : lines[0]?.[0]?.id
 }
 
-function toWish(
-  view: View,
-  namesake: Namesake,
-  atWallMs: number,
-  sharedId: string | undefined,
-): Wish {
+function toWish(view: View, namesake: Namesake, at: Instant, sharedId: string | undefined): Wish {
   const { name, sourceName } = namesake
   const refuse = (reason: string): never => {
     throw refusal(
@@ -176,9 +165,9 @@ function toWish(
     )
   }
   const source = findVolume(view, sourceName) ?? refuse('it has no home')
-  const backup = findBackup(source, atWallMs)
-  const ancestors = listAncestors(view, source, atWallMs || Infinity)
-  const found = ancestors.find(({ id }) => id === sharedId) ?? ancestors.at(-1)
+  const backup = findBackup(view, source, at)
+  const ancestors = listLine(view, source, at)
+  const found = ancestors.find(({ id }) => id === sharedId) ?? ancestors[0]
   const backups = typeof backup === 'string' ? [] : [backup]
   if (found === undefined)
     return typeof backup === 'string' ? refuse(backup) : { ...namesake, source, points: backups }
@@ -190,21 +179,19 @@ function toWish(
 }
 
 /** Only the node can tell which backup an earlier time means, so that point has no id and no time. */
-function findBackup(source: SwarmVolume, atWallMs: number): Point | string {
+function findBackup(view: View, source: SwarmVolume, at: Instant): Point | string {
   const { backups, settings } = source
   if (!backups?.snapshot || backups.repository !== settings?.backup?.destination?.repository)
     return 'it has no checkpoint and no backup yet'
   if (expectsLiveBackup(source)) return 'its backups read the files while tasks change them'
   const { snapshot, succeededWallMs } = backups
-  const untilWallMs = atWallMs || Infinity
-  if (untilWallMs >= succeededWallMs) {
-    const last = findReturn(source, untilWallMs)
-    const isRestored = last?.kind === 'restore' && last.backupId.startsWith(snapshot.slice(0, 8))
-    return !isRestored && isGivenUp(source, succeededWallMs, untilWallMs)
-      ? 'its data went back after its last backup, and it has not been saved since'
-      : { backupId: snapshot, wallMs: succeededWallMs }
+  if (at.wallMs >= succeededWallMs) {
+    const last = newBackupPoint(snapshot, succeededWallMs)
+    return listLine(view, source, at, [last]).some(({ backupId }) => backupId === snapshot)
+      ? { backupId: snapshot, wallMs: succeededWallMs }
+      : 'its data went back after its last backup, and it has not been saved since'
   }
-  if (atWallMs < backups.oldestWallMs)
+  if (at.wallMs < backups.oldestWallMs)
     return 'all of its checkpoints and backups are from after that time'
   return { backupId: '', wallMs: 0 }
 }

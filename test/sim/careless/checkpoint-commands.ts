@@ -120,7 +120,7 @@ export function goBack(operator: Operator, subject: Subject, atWallMs: number): 
   if (choices.length === 0) throw refusal('there is no point from that time')
   const sources = choices.map(({ source }) => source)
   const asOfWallMs = Math.max(...choices.map((each) => each.asOfWallMs))
-  const rewind = { sources, asOfWallMs, expectedRevision: undefined }
+  const rewind = { sources, asOfWallMs, expectedRevision: undefined, revision: 0 }
   swarm.trace(`$ ${JSON.stringify(sources)}`)
   operator.send(
     {

@@ -35,7 +35,7 @@ test('a rewind that outlasts its link counts as a write from its end', () => {
   swarm.run(20_000)
   const { id, wallMs, asOfWallMs } = defined(volume().checkpoints?.points.at(-1), 'checkpoint')
   const sources = [{ volume: NAME, checkpointId: id, backupId: '', wallMs }]
-  const rewind = { sources, asOfWallMs, expectedRevision: undefined }
+  const rewind = { sources, asOfWallMs, expectedRevision: undefined, revision: 0 }
   operator.send(
     {
       kind: 'checkpointChange',

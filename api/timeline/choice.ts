@@ -1,0 +1,141 @@
+/**
+ * Chooses the point to which each volume goes back. A row without its file is worse than the loss of
+ * both, so the volumes go to one instant, unless the user has accepted another one for a volume.
+ */
+import { type Instant, instantOf, listLine } from '../../manager/model/checkpoints/line.ts'
+import { findRevisionOf } from '../../manager/model/checkpoints/origin.ts'
+import { listPoints } from '../../manager/model/checkpoints/points.ts'
+import { findRevisionAt } from '../../manager/model/checkpoints/revisions.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { Loss } from '../../rules/data/accepted-losses.ts'
+import { BACKUP_ID_LENGTH } from '../../rules/data/backup-choice.ts'
+import { formatTime } from '../shape/objects.ts'
+import { type Listings, listBackupPoints } from './subject.ts'
+
+export type Choice = { readonly volume: SwarmVolume; readonly point: Checkpoint }
+
+/** One point, which `words` name for the user, or the newest one up to an instant. */
+export type Target =
+  | { readonly kind: 'point'; readonly id: string; readonly at: Instant; readonly words: string }
+  | { readonly kind: 'time'; readonly at: Instant }
+
+/** The choices count only if the user accepts the losses. The first one decides the revision. */
+export type Chosen = { readonly choices: readonly Choice[]; readonly losses: readonly Loss[] }
+
+export type Supply = {
+  readonly view: View
+  readonly volumes: readonly SwarmVolume[]
+  readonly listings: Listings
+  readonly accepted: readonly string[]
+}
+
+export function choosePoints(supply: Supply, target: Target): Chosen {
+  return target.kind === 'time' ? chooseShared(supply, target.at) : chooseNamed(supply, target)
+}
+
+export function isOneInstant(choices: readonly Choice[]): boolean {
+  return new Set(choices.map(keyOf)).size <= 1
+}
+
+export function listAllPoints(
+  { view, listings }: Pick<Supply, 'view' | 'listings'>,
+  volume: SwarmVolume,
+): readonly Checkpoint[] {
+  return [...listPoints(view, volume), ...listBackupPoints(view, listings, volume)]
+}
+
+/** Returns the revision that belongs to the data of a point. */
+export function findCode(view: View, stack: string, point: Checkpoint): number | undefined {
+  return point.origin
+    ? findRevisionOf(view, stack, point.origin)
+    : findRevisionAt(view, stack, point.asOfWallMs)
+}
+
+/** Returns the id under which the timeline shows the point. */
+export function formatId({ id, backupId }: Checkpoint): string {
+  return backupId.startsWith(id) ? id.slice(0, BACKUP_ID_LENGTH) : id
+}
+
+export function describePoint({ backupId, asOfWallMs }: Checkpoint): string {
+  return `${backupId === '' ? 'checkpoint' : 'backup'} of ${formatSecond(asOfWallMs)}`
+}
+
+export function formatSecond(wallMs: number): string {
+  return formatTime(wallMs)
+    .replace('T', ' ')
+    .replace(/(?:\.\d+)?Z$/, ' UTC')
+}
+
+/** Choices with the same key are from one instant. No task runs while an undo point is made. */
+function keyOf({ volume, point: { id, isApart, cause } }: Choice): string {
+  return isApart && cause !== 'rewind' ? `${id} ${volume.id}` : id
+}
+
+function lineOf({ view, listings }: Supply, volume: SwarmVolume, at: Instant): readonly Choice[] {
+  const backups = listBackupPoints(view, listings, volume)
+  return listLine(view, volume, at, backups).map((point) => ({ volume, point }))
+}
+
+function chooseNamed(supply: Supply, { id, at, words }: Target & { kind: 'point' }): Chosen {
+  const own = supply.volumes.flatMap((volume) => {
+    const point = listAllPoints(supply, volume).find((each) => each.id === id)
+    return point ? [{ volume, point }] : []
+  })
+  const others = supply.volumes.filter((volume) => !own.some((each) => each.volume === volume))
+  const earlier =
+    own.length === 0
+      ? chooseShared({ ...supply, accepted: [] }, at).choices
+      : others.flatMap((volume) => lineOf(supply, volume, at).slice(0, 1))
+  return { choices: [...own, ...earlier], losses: listLosses(own, others, earlier, words) }
+}
+
+/** If no point is shared by all, the one that most volumes share shows who lacks it. */
+function chooseShared(supply: Supply, at: Instant): Chosen {
+  const { volumes, accepted } = supply
+  const lines = volumes.map((volume) => lineOf(supply, volume, at))
+  const bound = lines.filter(([first]) => first && !accepted.includes(first.volume.name))
+  const groups = [...Map.groupBy(bound.flat(), keyOf).values()]
+  const chooseAround = (own: readonly Choice[]): Chosen => {
+    const [{ point } = {}] = own
+    const others = volumes.filter((volume) => !own.some((each) => each.volume === volume))
+    const nearest = lines
+      .filter(([first]) => first && others.includes(first.volume))
+      .flatMap((line) => line.find((each) => each.point.id === point?.id) ?? line.slice(0, 1))
+      .sort((a, b) => b.point.takenMs - a.point.takenMs)
+    const names = own.map(({ volume }) => volume.name).join(' and ')
+    const words = `from the same instant as the ${point && describePoint(point)} of ${names}`
+    return {
+      choices: [...own, ...nearest],
+      losses: point ? listLosses(own, others, nearest, words) : [],
+    }
+  }
+  const most = Math.max(0, ...groups.map(({ length }) => length))
+  const best = groups.filter(({ length }) => length === most).map(chooseAround)
+  const isAccepted = ({ losses }: Chosen): boolean =>
+    losses.every(({ volume }) => accepted.includes(volume))
+  return best.find(isAccepted) ?? best[0] ?? chooseAround([])
+}
+
+/** A volume that had no points at that time, and has none to offer, only keeps its data. */
+function listLosses(
+  own: readonly Choice[],
+  others: readonly SwarmVolume[],
+  substitutes: readonly Choice[],
+  words: string,
+): readonly Loss[] {
+  const memberIds = own.flatMap(({ point }) => point.origin?.volumeIds ?? [])
+  return others.flatMap(({ id, name }) => {
+    const { point } = substitutes.find(({ volume }) => volume.id === id) ?? {}
+    if (point === undefined && !memberIds.includes(id)) return []
+    const way = point
+      ? `go back to its ${describePoint(point)} (${formatId(point)})`
+      : 'keep its present data'
+    return [{ volume: name, text: `volume ${name} has no point ${words}, and would ${way}` }]
+  })
+}
+
+export function toPointTarget(point: Checkpoint): Target {
+  return { kind: 'point', id: point.id, at: instantOf(point), words: formatId(point) }
+}

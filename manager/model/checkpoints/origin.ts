@@ -1,0 +1,58 @@
+/**
+ * Pairs the data of a point with the code that wrote it. A point stores its origin when it is made,
+ * so no clock takes part. `revisions.ts` finds the points of a revision.
+ */
+import { crc32c } from '../../../lib/crc32c.ts'
+import { emptyPointOrigin, type PointOrigin } from '../../../proto/gen/checkpoints.ts'
+import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
+import type { View } from '../../store/view.ts'
+import {
+  listChangedSince,
+  listRevisions,
+  listStackServices,
+  withoutCredentials,
+} from '../stacks.ts'
+import { awaitsCheckpoint } from '../start-order.ts'
+import { listSet, stateOf } from './sets.ts'
+
+/** Returns the origin of the data that the volumes of a set have now. */
+export function getOrigin(view: View, key: string, volumeIds: readonly string[]): PointOrigin {
+  const services = listStackServices(view, key)
+  if (services.length === 0) return { ...emptyPointOrigin, volumeIds }
+  // The specs of a deployment that still waits have not written anything.
+  if (services.some(awaitsCheckpoint)) {
+    const [former] = listSet(view, key).flatMap((volume) => stateOf(volume).formerOrigin ?? [])
+    return { ...emptyPointOrigin, ...former, volumeIds }
+  }
+  const revision = listRevisions(view, key)[0]?.revision ?? 0
+  const isChanged = revision === 0 || listChangedSince(view, key).length > 0
+  const changesSum = isChanged ? sumUp(services.flatMap(({ spec }) => spec ?? [])) : 0
+  return { stack: key, revision, changesSum, volumeIds }
+}
+
+/**
+ * Returns the number of the stored revision that has the code of this origin. Changes outside of a
+ * deployment become a revision only later.
+ */
+export function findRevisionOf(
+  view: View,
+  name: string,
+  { stack, revision, changesSum }: PointOrigin = emptyPointOrigin,
+): number | undefined {
+  const revisions = stack === name ? listRevisions(view, name) : []
+  const own = revisions.find((each) => each.revision === revision)
+  if (changesSum === 0) return own?.revision
+  const later = revisions.filter((each) => each.revision > revision).toReversed()
+  return [...later, own].find((each) => each && sumUp(each.services) === changesSum)?.revision
+}
+
+/** Covers what the tasks run, so a scaling leaves the sum as it is. It is never 0. */
+function sumUp(specs: readonly ServiceSpec[]): number {
+  const sum = specs.reduce((before, spec) => {
+    const annotations = { name: nameOfSpec(spec), labels: new Map() }
+    const code = withoutCredentials({ ...emptyServiceSpec, annotations, task: spec.task })
+    return crc32c(encodeServiceSpec(code), before)
+  }, 0)
+  return sum || 1
+}
