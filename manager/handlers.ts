@@ -16,6 +16,7 @@ import { handleCheckpointChange } from './checkpoints/requests.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
 import { handleCloneReport } from './dispatcher/reported-clones.ts'
+import { newFolderUseReconciler } from './folder-uses.ts'
 import { handleBranchReport } from './git/reports.ts'
 import { handleBranchChange } from './git/requests.ts'
 import {
@@ -25,12 +26,14 @@ import {
   rollBackStack,
   withServiceRollback,
 } from './git/stack-writes.ts'
+import { newImageVolumeReconciler } from './image-volumes.ts'
 import { handleLoginChange } from './logins/requests.ts'
 import { ADMIN } from './model/access/access.ts'
 import { listDivisions } from './model/claims/divisions.ts'
 import { checkPortCount, withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { isScheduled } from './model/mode.ts'
+import { checkUnkeptData } from './model/mounts/unkept-data.ts'
 import { checkObjectSizes, checkTaskBytes } from './model/object-size.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
@@ -114,6 +117,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   checkVolumeCounts(view, own)
   checkPortCount(view, own)
   checkTaskBytes(view, own)
+  checkUnkeptData(view, own, acceptedLosses)
   const changes = withPreviews(view, own, context.random)
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
@@ -264,6 +268,9 @@ export function newLoops(): readonly Loop[] {
   return [
     // This loop is first, so that a service's volumes are stored before it gets tasks.
     { name: 'volumes', reconcile: newVolumeReconciler() },
+    { name: 'image-volumes', reconcile: newImageVolumeReconciler(), tables: ['tasks'] },
+    // This loop comes before those that delete the tasks which show where a service has run.
+    { name: 'folder-uses', reconcile: newFolderUseReconciler(), tables: ['tasks', 'clusters'] },
     {
       name: 'checkpoints',
       reconcile: newCheckpointReconciler(handleWrite),

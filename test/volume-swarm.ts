@@ -41,6 +41,8 @@ import {
   type VolumeReport,
 } from '../proto/gen/volumes.ts'
 import { isWanted } from '../proto/task-state.ts'
+import { checkPathsKept } from '../rules/data/image-volumes.ts'
+import { toCodedError } from '../rules/reasons/codes.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { cluster, node, type Part, secret, service, type World } from './build.ts'
 import { Orchestration } from './orchestration.ts'
@@ -122,6 +124,8 @@ export class VolumeSwarm extends Orchestration {
   readonly held: Set<VolumeJobKind | 'stop'> = new Set()
   /** The errors with which jobs of these kinds fail. */
   readonly failing: Map<VolumeJobKind, string> = new Map()
+  /** The paths that images declare with `VOLUME`. Only the nodes know them. */
+  readonly declared: Map<string, readonly string[]> = new Map()
   /** The orders that the nodes have answered, oldest first. */
   readonly answered: (VolumeOrder & { readonly nodeId: string })[] = []
 
@@ -334,7 +338,14 @@ export class VolumeSwarm extends Orchestration {
         volume.nodeId === task.nodeId || hasStrayTasks(this.view, volume),
         'a task runs at home',
       )
+    const imageVolumes = this.declared.get(task.spec?.container?.image ?? '') ?? []
+    try {
+      checkPathsKept(task, imageVolumes)
+    } catch (error) {
+      if (state !== 'preparing') this.report(taskId, 'preparing', toCodedError(error))
+      return
+    }
     if (state !== 'ready') this.report(taskId, 'ready')
-    else this.report(taskId, 'running', { container: emptyContainerStatus })
+    else this.report(taskId, 'running', { container: { ...emptyContainerStatus, imageVolumes } })
   }
 }

@@ -1,4 +1,4 @@
-/** Tests that a deployment does not warn of files that the user has left out on purpose. */
+/** Tests that the deployment of replicas does not warn of files that the user has left out on purpose. */
 import { expect, test } from 'vitest'
 import { deployAs, startProduction } from '../../test/production-swarm.ts'
 
@@ -17,7 +17,7 @@ test.each([
   swarm.cli.backend.images.volumes.set('redis', ['/data'])
   swarm.cli.backend.images.volumes.set('mongo', ['/data/configdb', '/data/db'])
   swarm.cli.backend.images.volumes.set('minio', ['/data'])
-  const file = `services: { db: { image: ${image}, ${more} } }\nvolumes: { data: }`
+  const file = `services: { db: { image: ${image}, ${more}, deploy: { replicas: 2 } } }\nvolumes: { data: }`
 
   const { code, err } = await deployAs(swarm, file, '--plan shop')
 

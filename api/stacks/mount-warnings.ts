@@ -1,13 +1,12 @@
 /**
- * Warns about mounts that put data at risk: an image's `VOLUME` that nothing keeps, a folder of the
- * host that a task can leave behind, and two tasks that write at once. `data-notes.ts` calls it.
+ * Warns about mounts that put data at risk: an image's `VOLUME` in a service with several tasks, and
+ * two tasks that write at once. `data-notes.ts` calls it.
  */
 
 import { posix } from 'node:path'
 import { getMostReplicas } from '../../manager/model/autoscaling/replicas.ts'
-import { parseConstraints } from '../../manager/model/constraint.ts'
-import { isGlobal, isJob } from '../../manager/model/mode.ts'
-import { matchesPlacement } from '../../manager/model/outdated-task.ts'
+import { isJob } from '../../manager/model/mode.ts'
+import { keepsVolumes } from '../../manager/model/mounts/kept-volumes.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
 import { isSystemPath } from '../../manager/model/survival/system-paths.ts'
 import { findLimitedVolume } from '../../manager/model/volumes/databases.ts'
@@ -28,13 +27,13 @@ export function listMountWarnings(
     return mode?.kind !== 'replicated' || mode.replicated.replicas > 0
   })
   return [
-    ...services.flatMap((service) => listUnkept(service, listImagePaths(service))),
-    ...listStrayBinds(view, running),
+    ...running.flatMap((service) => listUnkept(service, listImagePaths(service))),
     ...running.flatMap((service) => listOverlaps(view, service)),
   ]
 }
 
 function listUnkept(service: Service, paths: readonly string[]): readonly string[] {
+  if (keepsVolumes(service.spec)) return []
   const targets = new Set(mountsOf(service).map(({ target }) => clean(target)))
   const stack = findStackName(service)
   return [...new Set(paths.map(clean))]
@@ -48,25 +47,6 @@ function listUnkept(service: Service, paths: readonly string[]): readonly string
           : `add "- ${name}:${path}" to its volumes, and "${name}:" to the volumes of the file`
       return `${nameOf(service)} loses ${path}, a VOLUME of its image, whenever a task is replaced: ${remedy}`
     })
-}
-
-function listStrayBinds(view: View, services: readonly Service[]): readonly string[] {
-  const binds = services.flatMap((service) => {
-    const sources = listWrittenPaths(service)
-    const stays = sources.length === 0 || isGlobal(service) || isPinned(view, service)
-    return stays ? [] : sources.map((source) => ({ source, name: nameOf(service) }))
-  })
-  return [...Map.groupBy(binds, ({ source }) => source)].map(
-    ([source, all]) =>
-      `${all.map(({ name }) => name).join(', ')} can start on another node, where ${source} has other data: use a named volume, or add a constraint such as node.hostname==NODE`,
-  )
-}
-
-function isPinned(view: View, service: Service): boolean {
-  const nodes = [...view.nodes.list()]
-  if (nodes.length > 0) return nodes.filter((node) => matchesPlacement(service, node)).length <= 1
-  // The caller may not read nodes.
-  return parseConstraints(service.spec?.task?.placement).some(({ operator }) => operator === '==')
 }
 
 /** Replicas that share a mount write to it at once anyway, so the order adds no danger for them. */

@@ -124,10 +124,12 @@ describe('a named volume', () => {
 
 describe('the VOLUME of an image', () => {
   test.each([
-    ['init: true', true],
-    ['volumes: [data:/var/lib]', true],
-    ['volumes: [data:/var/lib/db]', false],
-    ['volumes: [/var/lib/db]', false],
+    ['init: true', false],
+    ['deploy: { replicas: 2 }', true],
+    ['deploy: { mode: global }', true],
+    ['volumes: [data:/var/lib], deploy: { replicas: 2 }', true],
+    ['volumes: [data:/var/lib/db], deploy: { replicas: 2 }', false],
+    ['volumes: [/var/lib/db], deploy: { replicas: 2 }', false],
     ['deploy: { mode: replicated-job }', false],
   ])('with %s gets a warning: %s', async (db, isWarned) => {
     swarm = await StackSwarm.start()
@@ -152,7 +154,7 @@ describe('the VOLUME of an image', () => {
     const object = node({ id: 'node4', description, status: { addr: '10.0.0.4' } })
     swarm.cli.backend.commit([{ kind: 'create', table: 'nodes', object }])
 
-    expect((await swarm.cli.run(...CREATE, 'x')).err).toContain(
+    expect((await swarm.cli.run(...CREATE, '--replicas', '2', 'x')).err).toContain(
       'type=volume,source=db-data,target=/data',
     )
   })
@@ -166,23 +168,6 @@ describe('the VOLUME of an image', () => {
 
     expect(await swarm.deploy(fileOf('init: true'))).toMatchObject({ code: 0, err: '' })
   })
-})
-
-test.each([
-  ['volumes: [/srv/db:/d]', 3, true],
-  ['volumes: [/srv/db:/d], pre_start: [{ command: a }]', 3, true],
-  ['volumes: [/srv/db:/d]', 1, false],
-  ['volumes: ["/srv/db:/d:ro"]', 3, false],
-  [`volumes: [/srv/db:/d], ${on('h2')}`, 3, false],
-  ['volumes: [/srv/db:/d], deploy: { mode: global }', 3, false],
-  ['volumes: [/var/run/docker.sock:/a, /etc/localtime:/b, /dev/dri:/c, /srv/a.sock:/d]', 3, false],
-])('%s on %d nodes can end up on another node: %s', async (db, nodes, isWarned) => {
-  swarm = await StackSwarm.start({ nodes })
-  const warning =
-    /^warning: .*shop_db can start on another node, where \/srv\/db has other data.*\n$/
-
-  for (const err of await planAndDeploy(fileOf(db)))
-    expect(err).toMatch(isWarned ? warning : /^(?!.*warning)/s)
 })
 
 describe('start-first', () => {

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, onTestFinished, test } from 'vitest'
+import { nameKeptSource, withKeptPaths } from '../../manager/model/mounts/kept-volumes.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { network } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
@@ -111,4 +112,23 @@ test('after a rollback, the file has the config that the service uses', async ()
   const { out } = await own.cli.run('stack', 'export', 'shop')
 
   expect(out).toContain('content: good')
+})
+
+test("exports the volume that keeps an image's VOLUME, and a file without it keeps it too", async () => {
+  const swarm = await StackSwarm.start()
+  onTestFinished(() => swarm.close())
+  const file = 'services: { db: { image: x } }'
+  await swarm.deploy(file)
+  const service = swarm.getService('db')
+  const sources = new Map([['/data', nameKeptSource(service.spec, '/data')]])
+  const spec = service.spec && withKeptPaths(service.spec, sources, undefined)
+  swarm.cli.backend.commit([{ kind: 'update', table: 'services', object: { ...service, spec } }])
+
+  const exported = await swarm.cli.run('stack', 'export', 'shop')
+
+  expect([exported.err, exported.out]).toEqual(['', expect.stringContaining('shop_db-data-')])
+  for (const text of [exported.out, file]) {
+    expect(await swarm.deploy(text)).toMatchObject({ code: 0 })
+    expect(swarm.getService('db').spec).toEqual(spec)
+  }
 })

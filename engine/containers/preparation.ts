@@ -19,6 +19,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyTaskSpec, type TaskSpec } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import { findCpuList } from '../../rules/cpu-list.ts'
+import { checkPathsKept } from '../../rules/data/image-volumes.ts'
 import { checkExposedPorts, listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { parseSignal } from '../../rules/signal.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -124,6 +125,7 @@ export class Preparation {
     try {
       const image = await images.ensure(request, signal)
       checkExposedPorts(task.serviceAnnotations?.labels, listTcpPorts(image.config.ports))
+      checkPathsKept(task, image.config.volumes)
       const mounted = await Promise.all(
         (standalone?.imageMounts ?? []).map(async ({ imageName, imageId }) => {
           const { chainId } = await images.ensure({ ...request, image: imageName }, signal)

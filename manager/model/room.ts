@@ -11,6 +11,7 @@ import type { View } from '../store/view.ts'
 import { parseConstraints } from './constraint.ts'
 import { findUnmetDemand, listNetworkDemands } from './demands.ts'
 import { type Claims, fitsGeneric, NO_CLAIMS, withClaims } from './generic-resources.ts'
+import { isAllowedByFolders } from './mounts/host-folders.ts'
 import { isNodeReady } from './node.ts'
 import { hostPortsOf, isHolding } from './reservations.ts'
 import { fitsResources, getExcess, getReservations, subtractResources } from './resources.ts'
@@ -63,7 +64,8 @@ export function couldRunOn(view: View, node: Node, task: Task): boolean {
  */
 export function isEligible(view: View, node: Node, task: Task): boolean {
   const { diskFull, isShuttingDown } = node.description ?? {}
-  return isNodeReady(node) && !diskFull && !isShuttingDown && meetsDemands(view, node, task)
+  const isUsable = isNodeReady(node) && !diskFull && !isShuttingDown
+  return isUsable && meetsDemands(view, node, task) && isAllowedByFolders(view, task, node.id)
 }
 
 function meetsDemands(view: View, node: Node, { spec, networks }: Task): boolean {

@@ -23,7 +23,9 @@ import type { GenericResource, TaskState } from '../../proto/gen/types.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { type CodedError, hasReason } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
+import { isHeldBack } from './cluster-version.ts'
 import { isScheduled } from './mode.ts'
+import { keepsVolumes } from './mounts/kept-volumes.ts'
 
 /**
  * Two timestamps for a task change, in milliseconds. `now` is the cluster time, which the leader
@@ -90,6 +92,7 @@ export function newTask(
     madeByUpdate: origin.madeByUpdate ?? false,
     canary: origin.replaces?.canary ?? false,
     scheduled: isScheduled(service),
+    keepsVolumes: keepsVolumes(service.spec) && !isHeldBack(stamp.view, 'kept-mounts'),
     jobIteration: origin.replaces?.scheduled
       ? origin.replaces.jobIteration
       : (service.jobStatus?.iteration ?? 0),

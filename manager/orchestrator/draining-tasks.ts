@@ -13,12 +13,14 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isFenced } from '../model/disconnect.ts'
+import { findFolderTie } from '../model/mounts/host-folders.ts'
 import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-task.ts'
 import { hostPortsOf } from '../model/reservations.ts'
 import { mayShareVolumes } from '../model/succession/shared-volumes.ts'
 import { getState } from '../model/task.ts'
 import { getUpdateConfig, listWrittenMounts } from '../model/update-status.ts'
 import { findLimitedVolume } from '../model/volumes/databases.ts'
+import { mounterOf } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import { shareHostNetwork } from './overlap.ts'
 
@@ -42,12 +44,16 @@ export function mayWaitForRoom(view: View, service: Service, task: Task): boolea
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
   if (isDrained && (startsFirst(view, service) || service.spec?.disruptionBudget !== undefined))
     return true
+  const tie = findFolderTie(view, mounterOf(service, task.slot))
   const perNode = hostPortsOf(task).length > 0 ? 1 : service.spec?.task?.placement?.maxReplicas
   const hasFreeSlot = ({ id }: Node): boolean =>
     !perNode || countReplicas(view, service, id) < perNode
   return [...view.nodes.list()].some(
     (node) =>
-      node.spec?.availability !== 'drain' && matchesPlacement(service, node) && hasFreeSlot(node),
+      node.spec?.availability !== 'drain' &&
+      matchesPlacement(service, node) &&
+      hasFreeSlot(node) &&
+      (tie?.nodes.some(({ id }) => id === node.id) ?? true),
   )
 }
 

@@ -11,6 +11,7 @@
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { findLabel } from '../model/constraint.ts'
+import { listTiedFolders } from '../model/mounts/host-folders.ts'
 import { isNodeReady } from '../model/node.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { couldRunOn } from '../model/room.ts'
@@ -86,6 +87,7 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const [sample] = spread.loads.flatMap(({ tasks }) => tasks)
   // A task stays at the home of its volumes.
   if (sample === undefined || listTaskVolumes(view, sample).length > 0) return NOTHING
+  if (listTiedFolders(view, sample).length > 0) return NOTHING
   const isOpen = ({ node }: NodeLoad): boolean => couldRunOn(view, node, sample)
   const task = findMove(spread.loads, spread.levels, isOpen)
   if (task === undefined) return NOTHING

@@ -15,6 +15,7 @@
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
+import { hasKeptMounts } from '../model/mounts/kept-volumes.ts'
 import { toStable } from '../model/routes/canary.ts'
 import { getState } from '../model/task.ts'
 import { mustLeaveVolume } from '../model/volumes/homes.ts'
@@ -94,6 +95,8 @@ function keepSlots(
   { service, slots }: { readonly service: Service; readonly slots: readonly Slot[] },
   count: number,
 ): readonly Slot[] {
+  // The first replica has the files that the service had before it was scaled up.
+  if (hasKeptMounts(service.spec)) return slots.slice(0, count)
   const isStaying = (task: Task): boolean =>
     isServing(view, task) && !isLeaving(view, service, task) && !mustLeaveVolume(view, task)
   const perNode = new Map<string, number>()

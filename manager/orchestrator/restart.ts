@@ -24,6 +24,7 @@ import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { waitsForData } from '../model/checkpoints/sets.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
+import { listGivingWay, mustGiveWay } from '../model/mounts/hook-turns.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { listAbsences } from '../model/returning-dependencies.ts'
@@ -67,6 +68,7 @@ import { earlier } from './timers.ts'
  *   daemon came back.
  * - `fenced`: the agent stopped the task after losing contact with the managers.
  * - `volume`: one of its volumes is being moved or replaced, or has its home on another node.
+ *   Or a job that comes before the task needs the volume for itself.
  */
 type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained' | 'volume'
 
@@ -118,6 +120,8 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
+  for (const { id } of listGivingWay(view, changed))
+    for (const task of view.tasks.by('service', id)) touch(task)
   const { volumes, clusters } = changed.ids
   const changedVolumes = [...volumes].flatMap((id) => view.volumes.get(id) ?? [])
   for (const volume of clusters.size > 0 ? view.volumes.list() : changedVolumes) {
@@ -238,7 +242,7 @@ function findLoss(view: View, task: Task, now: number): Loss | undefined {
   const state = getState(task)
   if (state === 'orphaned') return 'lost'
   if (isTerminal(state)) return wasFenced(task) ? 'fenced' : 'ended'
-  if (mustLeaveVolume(view, task)) return 'volume'
+  if (mustLeaveVolume(view, task) || mustGiveWay(view, task)) return 'volume'
   const lostMs = findLostMs(view, task)
   if (lostMs !== undefined) return lostMs <= now ? 'lost' : undefined
   return isOnDrained(view, task) ? 'drained' : undefined

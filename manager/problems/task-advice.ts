@@ -38,6 +38,8 @@ export function adviseOnTask(view: View, service: Service, task: Task): string {
     const flag = task.spec?.container?.command.length ? '--entrypoint' : '--args'
     return `name a program that the image has: ${update(`${flag} COMMAND`)}`
   }
+  if (hasReason(status, 'host-folder'))
+    return `let the node that has its files take the task; or copy them to another node, and name that: ${update('--constraint-add node.hostname==NODE')}`
   const placement = hasReason(status, 'no-node') && adviseOnPlacement(view, task, update)
   if (placement) return placement
   const output = status?.container?.startedMs ? `, and its output: ${logs}` : ''

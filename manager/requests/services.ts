@@ -6,7 +6,9 @@
  * - Missing registry credentials are copied from the previous spec, because clients cannot read
  *   them in order to resend them.
  * - An autoscaled service keeps the number of replicas in its spec.
- * - A service keeps the fence that the `max-loss` of its volumes needs.
+ * - A service keeps the volumes that it got for its image's `VOLUME` or for anonymous mounts.
+ * - A service keeps the fence that the `max-loss` of its volumes needs, and gets one if it writes
+ *   alone to a volume on a server.
  */
 
 import { newRandomName } from '../../lib/docker/random-name.ts'
@@ -41,6 +43,8 @@ import { judgeService, type Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { isScheduled } from '../model/mode.ts'
+import { withDefaultFence } from '../model/mounts/default-fence.ts'
+import { withFormerKept } from '../model/mounts/kept-volumes.ts'
 import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
@@ -90,7 +94,8 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   const named = isNamed ? asked : withName(asked, newRandomName(random, isTaken))
   checkServiceSpec(named)
   checkVolumeOwners(view, undefined, named)
-  const spec = checkAgainst(view, keepProtection(view, undefined, named), '')
+  const fenced = withDefaultFence(view, undefined, keepProtection(view, undefined, named))
+  const spec = checkAgainst(view, fenced, '')
   readCanaryLabel(view, spec)
   const name = nameOfSpec(spec)
   if (isTaken(name))
@@ -173,7 +178,8 @@ export function changeSpec(
   const { service, registryAuthFrom = 0, canary = '' } = change
   const keepsJob = change.keepsJob === true || isScheduled(service)
   const before = service.spec ?? emptyServiceSpec
-  const given = keepInheritedReach(before, withoutUnmounted(before, change.spec), false)
+  const mounting = withFormerKept(before, change.spec, context.acceptedLosses)
+  const given = keepInheritedReach(before, withoutUnmounted(before, mounting), false)
   checkServiceSpec(given)
   checkVolumeOwners(view, service.spec, given)
   const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
@@ -185,7 +191,11 @@ export function changeSpec(
   const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
   const complete = withRegistryAuth(keepReplicas(service, asked), stored)
   const isOfStack = findStackName(service) !== undefined
-  const spec = isOfStack ? keepEquivalent(before, complete) : complete
+  const spec = withDefaultFence(
+    view,
+    before,
+    isOfStack ? keepEquivalent(before, complete) : complete,
+  )
   const withCanary = (after: Service): Service => ({
     ...after,
     canary: chooseCanary(view, { before: service, after, asked: canary }),
@@ -310,7 +320,8 @@ function rollBackManually(
     revision === 0
       ? { spec: service.previousSpec, warnings: [] }
       : getFormerSpec(view, service, revision)
-  const previousSpec = former && keepProtection(view, service, former)
+  const previousSpec =
+    former && keepProtection(view, service, withFormerKept(service.spec ?? former, former))
   if (rerunsInRollback(view, service, previousSpec))
     throw refusal(
       `a rollback would run service ${nameOfSpec(service.spec)} again, in its earlier version: if you mean to run it, use 'tsswarm service update' or deploy its file`,

@@ -1,6 +1,7 @@
 /**
  * Chooses the node for a task that mounts volumes with a home. The task goes to that home or waits.
- * The first task of a new volume makes its node the home, in the same log entry.
+ * The first task of a new volume makes its node the home, in the same log entry. A task
+ * that writes to a folder of its host is held to that host in the same way.
  */
 
 import type { Task } from '../../proto/gen/objects.ts'
@@ -8,6 +9,13 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { CodedError, ReasonCode } from '../../rules/reasons/codes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { wantsFileSystem, wantsMirror } from '../../rules/volume-settings.ts'
+import {
+  describeTie,
+  type FolderTie,
+  findFolderTie,
+  listTiedFolders,
+  MOVE_ADVICE,
+} from '../model/mounts/host-folders.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
 import { couldAllRunOn, couldRunOn } from '../model/room.ts'
@@ -57,6 +65,8 @@ export class VolumeHomes {
   readonly #writers: Writers
   /** The volumes that got their home in this run, by id. */
   readonly #homed = new Map<string, SwarmVolume>()
+  /** The tasks with folders of their hosts that got a node in this run. */
+  readonly #tied: Task[] = []
 
   constructor({ view, now }: Round, nodes: Nodes, changes: Change[]) {
     this.#now = now
@@ -68,6 +78,7 @@ export class VolumeHomes {
 
   /** Returns whether volumes may restrict this task, or another one with its spec. */
   concerns(task: Task): boolean {
+    if (listTiedFolders(this.#view, task).length > 0) return true
     const mounts = listVolumeMounts(task)
     if (mounts.length === 0) return false
     if (mounts.some(({ isPerSlot }) => isPerSlot) || this.#writers.concerns(task)) return true
@@ -93,11 +104,19 @@ export class VolumeHomes {
     const rule = this.#findRule(task)
     if (rule.kind === 'wait')
       return newRefusal(rule.reason, rule.isAtWork ? ['volume-at-work'] : [])
+    const tie = findFolderTie(this.#view, task, this.#tied)
+    const { bound } = rule
+    if (bound !== undefined && tie?.nodes.every(({ id }) => id !== bound.nodeId))
+      return newRefusal(
+        `${describeHome(this.#view, bound)}, but ${describeTie(tie)}: move the volume there with 'tsswarm volume move ${bound.name} NODE', or, ${MOVE_ADVICE}`,
+        ['host-folder'],
+      )
     const choice =
-      rule.bound === undefined
-        ? this.#chooseFirst(task, rule, candidates)
-        : this.#confirmHome(task, rule.bound, rule, candidates)
+      bound === undefined
+        ? this.#chooseFirst(task, rule, candidates, tie)
+        : this.#confirmHome(task, bound, rule, candidates)
     if ('error' in choice) return choice
+    if (listTiedFolders(this.#view, task)[0]) this.#tied.push({ ...task, nodeId: choice.node.id })
     this.#writers.place(task, choice.node.id)
     for (const volume of rule.homeless) {
       const mode = rule.external.includes(volume.name) ? 'existing' : 'any'
@@ -154,15 +173,36 @@ export class VolumeHomes {
     )
   }
 
-  #chooseFirst(task: Task, { homeless, external }: Placing, candidates: Candidates): Choice {
+  #explainTie(tie: FolderTie, candidates: Candidates): CodedError {
+    const info = this.#nodes.get(tie.nodes[0]?.id ?? '')
+    const reason = info && (candidates.pool.reasonOf(info) ?? candidates.reasonOf(info))
+    const { availability } = info?.node.spec ?? {}
+    const absence =
+      availability === 'active'
+        ? ', which is not ready: start that node'
+        : `, which has the availability ${availability}: make that node active`
+    const why =
+      reason === undefined || reason === 'not-ready'
+        ? absence
+        : `; ${explainReason(reason, 1)}: make room there`
+    return newRefusal(`${describeTie(tie)}${why}, or, ${MOVE_ADVICE}`, ['host-folder'])
+  }
+
+  #chooseFirst(
+    task: Task,
+    { homeless, external }: Placing,
+    candidates: Candidates,
+    tie: FolderTie | undefined,
+  ): Choice {
     const view = this.#view
     const nodes = this.#nodes.list()
+    const hasFolders: Admits = ({ node }) => tie?.nodes.some(({ id }) => id === node.id) ?? true
     const labels = (task.spec?.placement?.preferences ?? []).map(({ label }) => label)
     const pick = (...rules: readonly Admits[]): NodeInfo | undefined =>
       new BranchRanking(candidates, labels, nodes, (info) =>
-        rules.every((rule) => rule(info)),
+        [hasFolders, ...rules].every((rule) => rule(info)),
       ).next()
-    if (pick() === undefined) return candidates.explain()
+    if (pick() === undefined) return tie ? this.#explainTie(tie, candidates) : candidates.explain()
     const hasExternal: Admits = ({ node }) => external.every((name) => mayHaveVolume(node, name))
     const best = pick(hasExternal)
     if (best === undefined)

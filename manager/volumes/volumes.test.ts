@@ -412,7 +412,10 @@ describe("Docker's behaviour", () => {
     ['driver options', { mounts: [volumeMount('data', { volumeOptions: options })] }],
     ['per-node', { settings: { perNode: true } }],
     ['a name per node', { mounts: ['data-{{.Node.Hostname}}'] }],
-    ['an anonymous volume', { mounts: [volumeMount('', { target: '/data' })] }],
+    [
+      'anonymous volumes of replicas',
+      { replicas: 2, mounts: [volumeMount('', { target: '/data' })] },
+    ],
   ])('stays for %s', (_name, wanted) => {
     const swarm = withDatabase(wanted)
 

@@ -178,18 +178,103 @@ test('a writer that has ended for good gives up its turn', () => {
   expect(count(swarm, 'other')).toEqual([1])
 })
 
-test('a hook does not wait for the task that its end replaces', () => {
+const AFTER_HOOK = {
+  dependencies: [{ service: 'hook', condition: 'completed', restart: false, optional: false }],
+} as const
+
+function startHook(db: Wanted = DB, hook: Wanted = db): VolumeSwarm {
   const swarm = new VolumeSwarm()
-  const dependencies = [
-    { service: 'hook', condition: 'completed', restart: false, optional: false },
-  ] as const
-  swarm.create('db', { ...DB, replicas: 2 })
-  swarm.create('hook', { ...DB, mode: 'job' })
-  swarm.update('db', { ...DB, replicas: 2, image: 'db:2', spec: { dependencies } })
+  swarm.create('db', db)
+  swarm.held.add('stop')
+  const task = { restart: { condition: 'none' } } as const
+  swarm.create('hook', { ...hook, replicas: 1, mode: 'job', task })
+  swarm.update('db', { ...db, image: 'db:2', spec: AFTER_HOOK })
+  return swarm
+}
+
+function listImages(swarm: VolumeSwarm): readonly (string | undefined)[] {
+  return swarm.running('db').map(({ spec }) => spec?.container?.image)
+}
+
+test.each<[string, Wanted]>([
+  ['a database', DB],
+  ['a database with a replica that waits', { ...DB, replicas: 2 }],
+  [
+    'a database on a server',
+    {
+      mounts: [
+        volumeMount('data', {
+          target,
+          volumeOptions: new Map(Object.entries({ type: 'nfs', device: ':/d' })),
+        }),
+      ],
+    },
+  ],
+])('%s stops before its hook starts, and starts when that has completed', (_, db) => {
+  const swarm = startHook(db)
+  const whileStopping = count(swarm, 'db', 'hook')
+  swarm.release()
+  swarm.pass(300_000)
+  const duringHook = count(swarm, 'db', 'hook')
   swarm.exit('hook', 'complete')
   swarm.pass(300_000)
 
-  expect(swarm.running('db')).toMatchObject([{ spec: { container: { image: 'db:2' } } }])
+  expect([whileStopping, duringHook]).toEqual([
+    [1, 0],
+    [0, 1],
+  ])
+  expect(listImages(swarm)).toEqual(['db:2'])
+})
+
+test('the former database returns if its hook fails', () => {
+  const swarm = startHook()
+  swarm.release()
+  swarm.exit('hook')
+  swarm.pass(300_000)
+
+  expect(listImages(swarm)).toEqual(['db:1'])
+})
+
+test('a database stops for a hook that runs again by itself', () => {
+  const swarm = startHook()
+  swarm.release()
+  swarm.exit('hook', 'complete')
+  swarm.pass(300_000)
+  swarm.update('hook', { ...DB, mode: 'job', image: 'db:3' })
+  const duringHook = count(swarm, 'db', 'hook')
+  swarm.exit('hook', 'complete')
+
+  expect([duringHook, listImages(swarm)]).toEqual([[0, 1], ['db:2']])
+})
+
+test.each<[string, Wanted, Wanted]>([
+  ['only reads its files', DB, { mounts: [volumeMount('data', { target, readOnly: true })] }],
+  ['writes to a volume without a database', {}, {}],
+])('a service goes on beside a hook that %s', (_, db, hook) => {
+  const swarm = startHook(db, hook)
+  swarm.release()
+
+  expect(count(swarm, 'db', 'hook')).toEqual([1, 1])
+})
+
+test('two tasks never share the folder of JetStream, even with start-first', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('nats', { spec: START_FIRST })
+  const data = { name: 'data', hasOptions: false, hasPlugin: false, database: 'NATS JetStream' }
+  swarm.put(volumeNode(swarm.volume().nodeId, { volumes: [data] }))
+  swarm.held.add('stop')
+
+  swarm.update('nats', { image: 'db:2', replicas: 2, spec: START_FIRST })
+  swarm.pass(5_000)
+
+  expect(count(swarm, 'nats')).toEqual([1])
+})
+
+test('replicas share one volume in a swarm without production settings', () => {
+  const swarm = new VolumeSwarm({ clusters: [cluster({ rootCa: {} })] })
+  swarm.create('web', { replicas: 3 })
+
+  expect(swarm.where('web')).toEqual(Array(3).fill(swarm.volume().nodeId))
 })
 
 test('databases with their own names, folders or nodes all run', () => {

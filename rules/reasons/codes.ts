@@ -39,6 +39,8 @@ export const AGENT_CODES = [
   'no-bind-source',
   'closed-port',
   'no-route-port',
+  // The detail has the paths, one on each line.
+  'unkept-paths',
 ] as const
 
 type AgentCode = (typeof AGENT_CODES)[number]
@@ -52,6 +54,8 @@ type TaskCode =
   /** The detail is the cause. */
   | 'no-external-volume'
   | 'volume-at-work'
+  /** The task is tied to the host of a folder, and the text says what to do. */
+  | 'host-folder'
   /** One for each reason that the scheduler had to pass a node over. */
   | `unfit:${Unfitness}`
   /** These two are added when a client reads the task. */

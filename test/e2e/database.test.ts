@@ -13,7 +13,7 @@ import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
 import { Database, loadPostgres, untilCopied } from './database.ts'
 import { interruptMove, loseHome, type MoveFault } from './database-faults.ts'
-import { POSTGRES_DATA, POSTGRES_IMAGE } from './postgres-image.ts'
+import { POSTGRES_IMAGE } from './postgres-image.ts'
 import { type S3Server, startS3Server } from './s3-server.ts'
 import { waitFor } from './waits.ts'
 
@@ -74,7 +74,7 @@ test('ten deployments and a rollback stay with the data, although other nodes ar
   await database.tsswarm('service', 'rm', 'busy')
 })
 
-test('a mount above the VOLUME of the image is a lasting problem', async () => {
+test('the VOLUME of the image gets its own volume below a mount', async () => {
   const mount = ['--mount', 'source=above,target=/var/lib/postgresql', '--stop-signal', 'SIGKILL']
   await database.tsswarm(
     'service',
@@ -88,7 +88,7 @@ test('a mount above the VOLUME of the image is a lasting problem', async () => {
     '999',
   )
 
-  await untilSaid(cluster.host(1), ['volume', 'status', 'above'], `does not hold ${POSTGRES_DATA}`)
+  await untilSaid(cluster.host(1), ['volume', 'status'], 'above-data-')
 
   await database.tsswarm('service', 'rm', 'above')
 })

@@ -59,6 +59,7 @@ async function deploy(version: number, migration: string): Promise<void> {
       // As in its official image. MariaDB survives a crash only after one clean shutdown.
       command: ['sh', '-c', `[ -e /db/ibdata1 ] || ${MARIADB} --bootstrap; exec ${MARIADB}`],
       volumes: ['maria:/db'],
+      tmpfs: [POSTGRES_DATA],
     },
     migrate: {
       ...common,
@@ -72,6 +73,7 @@ async function deploy(version: number, migration: string): Promise<void> {
       command: ['nc', '-ll', '-p', '7000', '-e', 'sh', '-c', quote(APP)],
       environment: { VERSION: String(version) },
       ports: ['7000:7000'],
+      tmpfs: [POSTGRES_DATA],
       volumes: files,
       depends_on: { migrate: { condition: 'service_completed_successfully' } },
     },

@@ -227,7 +227,7 @@ secrets: { key: { file: ./key.txt, name: key } }
     expect(await inside(task, 'cat /run/secrets/key')).toBe('two')
 })
 
-test('mounted files of the project reach another node, and a built VOLUME gets a warning', async () => {
+test('mounted files of the project reach another node, and a built VOLUME is kept', async () => {
   write('sent', {
     'site/run': '#!/bin/sh\necho ran\n',
     'site/sub/empty': '',
@@ -245,12 +245,16 @@ volumes: { state: }
   const [exitCode, output] = await stack('deploy', 'sent')
   const script = '/site/run; cat /etc/app.conf /site/sub/empty; echo; ls /site; touch /site/state/a'
 
-  expect([exitCode, output]).toEqual([0, containing('warning: sent_web loses /kept')])
+  expect(exitCode).toBe(0)
   expect(output).toContain('note: volume sent_state lives on h2')
   expect(
     await mustTsswarm(cluster.host(1), 'task', 'exec', 'sent_web.1', 'sh', '-ec', script),
   ).toBe('ran\none\nrun\nstate\nsub\n')
-  expect(await stack('plan', 'sent', cluster.host(3))).toEqual([0, containing('loses /kept')])
+  await mustTsswarm(cluster.host(1), 'task', 'exec', 'sent_web.1', 'touch', '/kept/row')
+  await mustTsswarm(cluster.host(1), 'service', 'update', '--force', 'sent_web')
+  expect(await mustTsswarm(cluster.host(1), 'task', 'exec', 'sent_web.1', 'ls', '/kept')).toBe(
+    'row\n',
+  )
 })
 
 test('an image with a registry is pushed, and a rollback of its update fails the deployment', async () => {
@@ -283,7 +287,13 @@ test('an image with a registry is pushed, and a rollback of its update fails the
   expect(await stack('deploy', 'pushed')).toEqual([0, containing('pushing')])
   expect(await fetchOn(first, `${address}/v2/web/tags/list`)).toContain('"tags":["1"]')
   // This manager has neither built nor pulled the image, so it must ask the registry.
-  const plan = await tsswarm(cluster.host(2), ['service', 'create', '--plan', `${address}/web:1`])
+  const plan = await tsswarm(cluster.host(2), [
+    'service',
+    'create',
+    '--plan',
+    '--replicas=2',
+    `${address}/web:1`,
+  ])
   expect(plan.stderr).toContain('loses /v, a VOLUME of its image')
 
   write('pushed', fileOf('echo no database; false'))

@@ -105,7 +105,9 @@ describe.each(CLIENTS)('%s', (client) => {
   }
 
   async function serve(hostname: string): Promise<void> {
-    const mounts = [`type=volume,src=${DATA},dst=/data,volume-label=of=web`, 'type=volume,dst=/tmp']
+    // Without options, an anonymous volume would be kept.
+    const passing = 'type=volume,dst=/tmp,volume-opt=type=tmpfs,volume-opt=device=tmpfs'
+    const mounts = [`type=volume,src=${DATA},dst=/data,volume-label=of=web`, passing]
     await docker(
       `service create -q --detach --no-resolve-image --name web --hostname ${hostname}`,
       ...mounts.flatMap((mount) => ['--mount', mount]),

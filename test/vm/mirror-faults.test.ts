@@ -76,7 +76,7 @@ beforeAll(async () => {
   for (const { machine } of servers) await machine.sh('touch /srv/rows')
   await tsswarm('service rm writer')
   await tsswarm(`service create --name rows --mount source=data,target=/data --stop-signal KILL \
-    --mount type=bind,source=/srv,target=/host --env HOSTNAME={{.Task.ID}} nginx:1 sh -ec '${WRITER}'`)
+    --mount source=host,target=/host,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv --env HOSTNAME={{.Task.ID}} nginx:1 sh -ec '${WRITER}'`)
   await tsswarm('volume update data --mirrors 1 --size 256m')
 })
 

@@ -43,7 +43,7 @@ volumes: { data: {} }`,
     read: 'cat /uploads/file',
   },
   cache: {
-    file: "services: { app: { image: 'redis:7' } }",
+    file: "services: { app: { image: 'redis:7', tmpfs: [/data] } }",
     write: 'redis-cli set item tea',
     read: 'redis-cli get item',
   },

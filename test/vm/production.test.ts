@@ -88,7 +88,7 @@ test('one host says what it cannot have, and backs its volume up', async () => {
   await expect.poll(() => run('tsswarm volume backups sqlite_data'), SOON).toContain('snapshot')
 })
 
-const CLAIMS = `cache no all
+const CLAIMS = `cache yes nothing
 mariadb yes nothing
 sqlite yes nothing
 uploads yes nothing
@@ -102,7 +102,7 @@ test('with two more hosts, each stack is protected, or the table says why not', 
   await expect.poll(() => readClaims('a'), SOON).toBe(CLAIMS)
 
   const weak = (await readTable('a')).Weaknesses.flatMap(({ Services }) => Services)
-  expect(new Set(weak)).toEqual(new Set(['cache_app', 'worker_app']))
+  expect(new Set(weak)).toEqual(new Set(['worker_app']))
   for (const [name, { write }] of STACKS.filter(([each]) => each !== 'sqlite'))
     await expect.poll(() => inTask('a', `${name}_app.1`, write), SOON).toBeDefined()
   expect(await inTask('a', 'uploads_app.2', POPULAR_STACKS.uploads.read)).toBe('tea\n')

@@ -13,6 +13,7 @@ import { may } from '../../../manager/model/access/access.ts'
 import { toShownSpec } from '../../../manager/model/autoscaling/replicas.ts'
 import { isLabelKey } from '../../../manager/model/constraint.ts'
 import { findServiceLogin } from '../../../manager/model/logins/logins.ts'
+import { writesAloneToServer } from '../../../manager/model/mounts/default-fence.ts'
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
 import { listRoutes } from '../../../manager/model/routes/routes.ts'
@@ -285,7 +286,10 @@ async function describeWritten(
   const name = stored?.annotations?.name ?? ''
   const keepsFence =
     spec && !spec.task?.disconnect?.stopAfterMs && stored?.task?.disconnect?.stopAfterMs
-  const fence = `${name} keeps --disconnect-stop-after, because the max-loss of a volume needs it: end that first with "tsswarm volume update VOLUME --max-loss 0"`
+  const fence =
+    stored && writesAloneToServer(view, stored)
+      ? `${name} stops on a node that has lost the managers, so that no replacement writes beside it to a volume on a server: --disconnect-stop-after sets the time`
+      : `${name} keeps --disconnect-stop-after, because the max-loss of a volume needs it: end that first with "tsswarm volume update VOLUME --max-loss 0"`
   const wantsNotes = getKnownVersion(ask) === OWN
   const { Warnings, Notes } = await describeStoredData(backend, ask, new Map([[name, paths]]), {
     before,

@@ -22,6 +22,9 @@ test.each([
   ['MongoDB', ['db/WiredTiger']],
   ['Redis', ['appendonlydir/appendonly.aof.manifest']],
   ['etcd', ['default.etcd/member/snap/db', 'default.etcd/member/wal/0.wal']],
+  ['NATS JetStream', ['jetstream/APP/streams/orders/msgs/1.blk']],
+  ['NATS JetStream', ['$G/streams/orders/msgs/1.blk']],
+  ['', ['vendor/laravel/jetstream/composer.json']],
   ['', ['app.sqlite', 'app.sqlite-wal', 'PG_VERSION']],
   ['', ['a/b/c/d/e/dump.rdb']],
 ])('the database is %j for %j', async (database, files) => {

@@ -6,6 +6,7 @@ import { constants } from 'node:fs'
 import { type FileHandle, lstat, open, opendir } from 'node:fs/promises'
 import { entryOf, fdPathOf } from '../../files/open-in-root.ts'
 
+const JETSTREAM = 'NATS JetStream'
 /** A database, and the entries that one of its folders has. SQLite is made for several writers. */
 const SIGNS: readonly (readonly [database: string, ...entries: string[]])[] = [
   ['PostgreSQL', 'PG_VERSION', 'global'],
@@ -26,6 +27,8 @@ const SIGNS: readonly (readonly [database: string, ...entries: string[]])[] = [
   ['Prometheus', 'chunks_head', 'wal'],
   ['Neo4j', 'neostore'],
   ['Kafka', 'meta.properties', 'recovery-point-offset-checkpoint'],
+  [JETSTREAM, '$G'],
+  [JETSTREAM, 'meta.inf', 'meta.sum', 'msgs'],
   ['RocksDB', 'CURRENT', 'IDENTITY', 'LOCK'],
 ]
 const SIGN_ENTRIES = new Set(SIGNS.flatMap(([, ...entries]) => entries))
@@ -42,6 +45,9 @@ export async function searchDatabase(root: string): Promise<{ database: string; 
       const { names, folders } = await readFolder(handle)
       const sign = SIGNS.find(([, ...entries]) => entries.every((each) => names.has(each)))
       if (sign !== undefined) return { database: sign[0], folders: queue.length }
+      // Further down, this is the name of a library for PHP.
+      if (depth <= 1 && folders.includes('jetstream'))
+        return { database: JETSTREAM, folders: queue.length }
       // One wide folder, such as that of a site's uploads, must leave room for the others.
       const share = depth < DEPTH_MAX ? Math.ceil((FOLDERS_MAX - queue.length) / 2) : 0
       for (const name of folders.slice(0, share))

@@ -15,6 +15,7 @@ import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
 import { owns } from '../claims/owner.ts'
 import { CLAIMS } from '../claims/table.ts'
+import { isKeptMount, isOfKeptSource } from '../mounts/kept-volumes.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
 import { listDataGrants } from '../stack-settings/preview-data.ts'
@@ -226,9 +227,16 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
     includesStack(caller.stacks, findVolumeOwner(view, source)?.get(STACK_LABEL) ?? '')
   const volumes = (task.container?.mounts ?? [])
     .filter(({ type, source }) => type === 'volume' && source !== '' && !isOwned(source))
+    .filter((mount) => !isKeptMount(mount) || !isKeptInScope(view, caller, mount.source))
     .filter(({ source }) => !isOwnName(view, caller, source, findStack) || isLeftBehind(source))
     .map(({ source }) => `volume=${source}`)
   return [...files, ...volumes]
+}
+
+/** The managers have chosen such a name, so it may lack the prefix of a stack. */
+function isKeptInScope(view: View, caller: ApiCaller, source: string): boolean {
+  const volumes = [...view.volumes.list()].filter(({ name }) => isOfKeptSource(name, source))
+  return volumes.length > 0 && volumes.every(({ labels }) => isInScope(caller, labels))
 }
 
 /**

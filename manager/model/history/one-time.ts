@@ -7,6 +7,7 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
 import { isJob, isScheduled } from '../mode.ts'
+import { withFormerKept } from '../mounts/kept-volumes.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { isSameSpec } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
@@ -62,7 +63,10 @@ export function rerunsInRollback(
 export function resume({ sparedTask, spec: present }: Service, spec: ServiceSpec): ServiceSpec {
   if (sparedTask === undefined || spec.task === undefined) return spec
   const { forceUpdate } = spec.task
-  if (isSameSpec(spec, { ...spec, task: { ...sparedTask, forceUpdate } })) return present ?? spec
+  const restored = { ...spec, task: { ...sparedTask, forceUpdate } }
+  // No file has the volumes and the fence that the managers have added.
+  const task = { ...spec.task, disconnect: spec.task.disconnect ?? sparedTask.disconnect }
+  if (isSameSpec(withFormerKept(restored, { ...spec, task }), restored)) return present ?? spec
   return { ...spec, task: { ...spec.task, forceUpdate: forceUpdate + 1 } }
 }
 

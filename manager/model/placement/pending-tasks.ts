@@ -80,7 +80,12 @@ export class PendingTasks {
       hasReason(status, code) ? [describe()] : [],
     )
     const parts = [status.error, details.filter(Boolean).join('; ')]
-    const codes = keepReasons(status, ['no-node', 'no-external-volume', 'volume-at-work'])
+    const codes = keepReasons(status, [
+      'no-node',
+      'no-external-volume',
+      'volume-at-work',
+      'host-folder',
+    ])
     const cause = findDetail(status, 'no-external-volume')
     return newError(parts.filter(Boolean).join(': '), [...codes, ...(lack?.codes ?? [])], cause)
   }

@@ -2,10 +2,10 @@
  * Finds data that a user would expect in a volume, but that is in an anonymous volume, because the
  * mount misses a `VOLUME` of the image. No standby or backup has such data. `problems.ts` reports it.
  */
-import { cleanPath } from '../../../lib/compose/host-path.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { ContainerSpec, Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { cleanMountPath as clean } from '../../../rules/data/image-volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { isJobTask } from '../task.ts'
@@ -91,7 +91,7 @@ function checkTask(task: Task, name: string): readonly MissedPath[] {
         severity: above === undefined ? 'warning' : 'problem',
         path,
         message: `volume ${name} does not hold ${path} of service ${task.serviceAnnotations?.name}: it is mounted at ${target}, and the image has a VOLUME at ${path}, whose files are lost whenever a task is replaced`,
-        advice: `first save those files from the running task, and then mount the volume at ${path}; if they are not needed, mount an anonymous volume there`,
+        advice: `first save those files from the running task, and then mount the volume at ${path}; if they are not needed, mount a tmpfs there`,
         stopsTasks: false,
       },
     ]
@@ -100,8 +100,4 @@ function checkTask(task: Task, name: string): readonly MissedPath[] {
 
 function startOf({ status }: Task): number {
   return status?.container?.startedMs ?? 0
-}
-
-export function clean(path: string): string {
-  return cleanPath(`/${path}`)
 }

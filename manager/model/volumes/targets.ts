@@ -7,6 +7,7 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { describeRewinding } from '../checkpoints/rewinding.ts'
+import { describeTie, findFolderTie, MOVE_ADVICE } from '../mounts/host-folders.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isHolding } from '../reservations.ts'
@@ -18,6 +19,7 @@ import {
   isNodeUp,
   listUserServices,
   listVolumeTasks,
+  mounterOf,
   nameOfNodeId,
 } from './homes.ts'
 import { UNDER_WAY } from './placement.ts'
@@ -106,6 +108,12 @@ function findMisfit(view: View, volumes: readonly SwarmVolume[], node: Node): st
   const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
   if (excluded !== undefined)
     return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`
+  for (const service of listUserServices(view, volumes)) {
+    const slot = volumes[0]?.users.find(({ serviceId }) => serviceId === service.id)?.slot
+    const tie = findFolderTie(view, mounterOf(service, slot || 1))
+    if (tie?.nodes.every(({ id }) => id !== node.id))
+      return `service ${service.spec?.annotations?.name} cannot run on ${name}, because ${describeTie(tie)}: ${MOVE_ADVICE}`
+  }
   const writers = new Writers(view)
   // A task that waits for the one writer will wait at the next home too, so it needs no room.
   const tasks = volumes.flatMap((volume) =>

@@ -1,6 +1,7 @@
 /**
  * Chooses the one task that may write to a volume with a single writer (`databases.ts`). The others
- * get no node. A task that has a node is never stopped for this rule.
+ * get no node. A task that has a node is stopped only for a job that it waits for
+ * (`mounts/hook-turns.ts`).
  *
  * The right belongs to a slot. A successor may therefore be prepared beside its predecessor, and
  * `mayRunBeside` keeps it from starting before that one has ended.
@@ -59,8 +60,36 @@ export class Writers {
       const limit = this.#findLimit(task, name)
       return limit === undefined ? [] : [newTest(this.#view, this.#getContest(name), task, limit)]
     })
+    const job = isHeld(this.#view, task) ? undefined : this.findEarlierJob(task)
+    if (job !== undefined)
+      return () => `${nameOfSlot(job)} writes to its database first, and has not completed`
     const all = [...tests, (nodeId: string) => findReturning(this.#view, task, nodeId)]
     return (nodeId) => all.map((test) => test(nodeId)).find(Boolean)
+  }
+
+  /** Returns a task that is due before this one, and that needs the same files for itself. */
+  findEarlierJob(task: Task): Task | undefined {
+    const view = this.#view
+    if (!view.services.get(task.serviceId)?.spec?.dependencies[0]) return undefined
+    const isContested = (job: Task, name: string): boolean => {
+      const limit = listWritten(job).includes(name) ? this.#findLimit(task, name) : undefined
+      const volume = findVolume(view, name)
+      return (
+        limit !== undefined &&
+        ((isBound(volume, task) && isBound(volume, job)) || isOnServer(task, name)) &&
+        !isHelperPair(volume, limit, task, job) &&
+        (limit === DECLARED || shareFiles(name, task, job))
+      )
+    }
+    return [...listAwaitedServices(view, task.serviceId)]
+      .flatMap((id) => [...view.tasks.by('service', id)])
+      .find(
+        (job) =>
+          isWanted(job.desiredState) &&
+          !isDead(job) &&
+          !isHeld(view, job) &&
+          listWritten(task).some((name) => isContested(job, name)),
+      )
   }
 
   place(task: Task, nodeId: string): void {
@@ -133,9 +162,8 @@ function newContest(view: View, name: string, placed: readonly Task[]): Contest 
     tasks.filter((task) => task.runningClusterMs > 0 && !isJobTask(task)).map(slotKey),
   )
   const rankOf = (task: Task): readonly number[] => {
-    const service = view.services.get(task.serviceId)
     return [
-      Number(service !== undefined && isHeldBack(service, task)),
+      Number(isHeld(view, task)),
       Number(!ran.has(slotKey(task))),
       // A job ends, so the others get their turn after it.
       Number(!isJobTask(task)),
@@ -161,7 +189,8 @@ function newTest(
   const isOwn = (other: Task): boolean => slotKey(other) === slotKey(task)
   const isRival = (other: Task): boolean =>
     !isOwn(other) &&
-    !areOrdered(view, task, other) &&
+    !startsAfter(view, task, other) &&
+    !startsAfter(view, other, task) &&
     !isHelperPair(volume, limit, task, other) &&
     (limit === DECLARED || (shareFiles(name, task, other) && !ranBeside(view, task, other)))
   const isOneCopy = (other: Task): boolean => {
@@ -184,14 +213,9 @@ function newTest(
   const byNode = new Map([...twins, ...rivals].map((other) => [other.nodeId, other]))
   const anywhere = rivals.find(isOneCopy)
   // A task that may run beside the present writer does not queue behind those that may not.
-  const first = holders.some(
-    (other) =>
-      isOwn(other) ||
-      ranBeside(view, task, other) ||
-      (isJobTask(task) && areOrdered(view, task, other)),
-  )
+  const first = holders.some((other) => isOwn(other) || ranBeside(view, task, other))
     ? undefined
-    : queue.find((other) => isOwn(other) || isRival(other))
+    : queue.find((other) => isOwn(other) || (isRival(other) && !awaits(view, other, task)))
   const ahead = first && !isOwn(first) ? first : undefined
   return (nodeId) => {
     const isAtHome = isBound(volume, task) || nodeId === volume?.nodeId
@@ -242,21 +266,35 @@ export function shareFiles(name: string, left: Mounter, right: Mounter): boolean
   )
 }
 
-/**
- * Returns whether one task's service starts only after the other has completed, as after a hook. The
- * old task runs until then, so the hook cannot wait for it.
- */
+/** Returns whether one task's service starts only after the other has completed, as after a hook. */
 export function areOrdered(view: View, left: Mounter, right: Mounter): boolean {
-  const awaits = (from: Mounter, to: Mounter): boolean => {
-    const ids = new Set([from.serviceId])
-    // The loop also visits the services that it adds.
-    for (const id of ids)
-      for (const { service, condition } of view.services.get(id)?.spec?.dependencies ?? [])
-        if (condition === 'completed')
-          for (const each of view.services.by('name', nameKey(service))) ids.add(each.id)
-    return ids.has(to.serviceId)
-  }
-  return left.serviceId !== right.serviceId && (awaits(left, right) || awaits(right, left))
+  return awaits(view, left, right) || awaits(view, right, left)
+}
+
+/** Returns the ids of the services that must have completed before this one starts. */
+export function listAwaitedServices(view: View, serviceId: string): ReadonlySet<string> {
+  const ids = new Set([serviceId])
+  // The loop also visits the services that it adds.
+  for (const id of ids)
+    for (const { service, condition } of view.services.get(id)?.spec?.dependencies ?? [])
+      if (condition === 'completed')
+        for (const each of view.services.by('name', nameKey(service))) ids.add(each.id)
+  ids.delete(serviceId)
+  return ids
+}
+
+function awaits(view: View, from: Mounter, to: Mounter): boolean {
+  return listAwaitedServices(view, from.serviceId).has(to.serviceId)
+}
+
+/** Such a task may be prepared beside the job, because it cannot start before that has completed. */
+function startsAfter(view: View, task: Task, job: Task): boolean {
+  return isHeld(view, task) && awaits(view, task, job)
+}
+
+function isHeld(view: View, task: Task): boolean {
+  const service = view.services.get(task.serviceId)
+  return service !== undefined && isHeldBack(service, task)
 }
 
 /**
@@ -266,6 +304,7 @@ export function areOrdered(view: View, left: Mounter, right: Mounter): boolean {
 function ranBeside(view: View, task: Task, other: Task): boolean {
   if (task.serviceId === other.serviceId || other.runningClusterMs === 0 || isDead(other))
     return false
+  if (areOrdered(view, task, other)) return false
   return [...view.tasks.by('slot', slotKey(task) ?? '')].some(
     (former) =>
       former.nodeId === other.nodeId &&

@@ -91,7 +91,8 @@ function toModel(
   // `data`, the keys would collide. In that case, `shop_data` keeps its full name as the key.
   const keyOf = (name: string): string => {
     const key = stripStack(name, stack)
-    return all.has(key) ? name : key
+    // A volume's name can have a template, which Compose does not allow in a key.
+    return (all.has(key) ? name : key).replaceAll(/\{\{\W*(.*?)\W*\}\}/g, '$1')
   }
   const named = services.map((spec) => {
     const service = stripStack(textAt(spec, 'Name'), stack)
