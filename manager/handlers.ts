@@ -5,6 +5,7 @@
 
 import { SwarmError } from '../lib/errors.ts'
 import type { Token } from '../proto/gen/access.ts'
+import { emptyRewind } from '../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
 import { handleScaleVerdict } from './autoscaling/requests.ts'
@@ -13,6 +14,7 @@ import { handleCertificateIssue } from './ca/ca.ts'
 import { withCheckpoints } from './checkpoints/deployments.ts'
 import { newCheckpointReconciler } from './checkpoints/loop.ts'
 import { handleCheckpointChange } from './checkpoints/requests.ts'
+import { rollBack } from './checkpoints/rewinds.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
 import { handleCloneReport } from './dispatcher/reported-clones.ts'
@@ -91,6 +93,7 @@ import {
   handleTokenRemove,
   handleTokenUpdate,
 } from './requests/tokens.ts'
+import { newPairingReconciler } from './restore/pairing.ts'
 import { Scheduler } from './scheduler/scheduler.ts'
 import { handleSchedulePause, handleServiceRun } from './schedules/requests.ts'
 import { newRunReconciler } from './schedules/runs.ts'
@@ -101,6 +104,7 @@ import { handleServiceFollow } from './tags/requests.ts'
 import { withTagFollowings } from './tags/user-changes.ts'
 import { handleRouteTroubles, withVerifications } from './verification/requests.ts'
 import { newVerificationReconciler } from './verification/verifier.ts'
+import { newDeploymentBackupReconciler } from './volumes/backups/deployments.ts'
 import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
 import { newVolumeReconciler } from './volumes/volumes.ts'
@@ -307,6 +311,18 @@ export function newLoops(): readonly Loop[] {
       name: 'verification',
       reconcile: newVerificationReconciler(handleWrite),
       tables: ['stacks', 'services', 'tasks', 'nodes', 'volumes'],
+    },
+    {
+      name: 'deployment-backups',
+      reconcile: newDeploymentBackupReconciler(),
+      tables: ['stacks', 'services', 'volumes'],
+    },
+    {
+      name: 'pairing',
+      reconcile: newPairingReconciler((round, stack, revision) =>
+        rollBack(round, { ...emptyRewind, stack, revision }, handleWrite),
+      ),
+      tables: ['volumes'],
     },
     { name: 'reaper', reconcile: newReaper() },
     { name: 'replaced', reconcile: newReplacedReconciler() },

@@ -29,7 +29,7 @@ test('backups of different instants have their own entries, and a time takes the
   const toWallMs = (name: string): number => swarm.wallMs - 10_000 - 50_000 * 'abc'.indexOf(name)
   const listStored = async ({ name }: { readonly name: string }) => {
     const owner = { ...emptyBackupOwner, volumeId: swarm.volume(name).id }
-    const marks = { owner, method: 'snapshot', isEmpty: false } as const
+    const marks = { owner, method: 'snapshot', isEmpty: false, stack: undefined } as const
     return {
       nodeId: '',
       repository: '',

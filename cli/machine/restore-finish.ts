@@ -17,6 +17,7 @@ import type { Host } from './prepare.ts'
 import type { Progress } from './progress.ts'
 import { callDaemon, deleteNode, listNodes, newAsker, updateNode } from './remote-daemon.ts'
 import { nameOfNode } from './removal-checks.ts'
+import { type Ending, judgeRestoredData } from './restore-data.ts'
 import {
   listMissingCopies,
   listMissingVolumes,
@@ -38,9 +39,6 @@ type Restore = {
   readonly oldIds: readonly string[]
   readonly isDrill: boolean
 }
-
-/** `notes` say what the user must still do. `failures` make the command fail. */
-export type Ending = { readonly notes: readonly string[]; readonly failures: readonly string[] }
 
 export async function finishRestore(session: Session, restore: Restore): Promise<Ending> {
   const { progress, manager, hosts } = session
@@ -75,7 +73,9 @@ export async function finishRestore(session: Session, restore: Restore): Promise
     look: async () => listMissingCopies(await listVolumes()),
     ...(hosts.length === 1 && { patienceMs: 0 }),
   })
+  const data = judgeRestoredData(await listVolumes())
   const notes = [
+    ...data.notes,
     ...restore.plan.Report.Warnings.map((warning) => `WARNING: ${warning}`),
     ...single.map(({ name, text }) => `WARNING: volume ${name} has only one copy (${text})`),
     ...stopped.map(
@@ -93,6 +93,7 @@ export async function finishRestore(session: Session, restore: Restore): Promise
     failures.push(
       "The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.",
     )
+  failures.push(...data.failures)
   // The volumes that are back need their backups, even if others are missing.
   if (!restore.isDrill) failures.push(...(await resume(session)))
   return { notes, failures }

@@ -11,7 +11,7 @@ import { inStack, TokenWorld } from '../../test/token-world.ts'
 import { backupTo } from '../../test/volume-swarm.ts'
 
 const OWNER = { swarmId: 'theirs', volumeId: 'v9', series: 0, isContinued: false }
-const MARKS = { owner: OWNER, method: 'live', isEmpty: false } as const
+const MARKS = { owner: OWNER, method: 'live', isEmpty: false, stack: undefined } as const
 const BACKUPS = [
   { id: 'aaaa1111', wallMs: WALL_MS - 7_200_000, bytes: 0, marks: undefined },
   { id: 'bbbb2222', wallMs: WALL_MS - 120_000, bytes: 3 << 20, marks: MARKS },

@@ -12,7 +12,7 @@ import type {
 } from '../../rules/api/volume-status.ts'
 import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
-import { describeEmptiness, describeRestored } from './backup-phrases.ts'
+import { describeMade, describeRestored } from './backup-phrases.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
   promote: 'promotion',
@@ -81,7 +81,7 @@ export function describeSuccess(outcome: OutcomeJson): string {
   const backup = shortenBackupId(outcome.Backup ?? '')
   const kind = outcome.Kind
   const facts = outcome.BackupFacts
-  if (kind === 'backup') return `was backed up as ${backup}${describeEmptiness(facts)}`
+  if (kind === 'backup') return `was backed up as ${backup}${describeMade(facts)}`
   if (kind === 'restore' && CHECKPOINT_ID.test(outcome.Backup ?? ''))
     return `was restored on ${to} from checkpoint ${outcome.Backup}`
   if (kind === 'restore')

@@ -14,7 +14,13 @@ export const OLDEST_VERSION: number = OLDEST_RELEASE.clusterVersion
 
 /** What the managers of the previous version do not do, or do only in some swarms. */
 export type NewBehaviour =
-  'closed-ports' | 'start-first' | 'volume-defaults' | 'atomic' | 'refused-nodes' | 'kept-mounts'
+  | 'closed-ports'
+  | 'backup-sets'
+  | 'start-first'
+  | 'volume-defaults'
+  | 'atomic'
+  | 'refused-nodes'
+  | 'kept-mounts'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

@@ -5,11 +5,13 @@
 
 import { findReference, formatReference } from '../../lib/docker/image-reference.ts'
 import type { Node, Service } from '../../proto/gen/objects.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { nameOf } from '../../proto/object-name.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { findRevisionOf, findVolumeStack } from '../model/backups/code.ts'
+import { findMisfit } from '../model/backups/pairing.ts'
 import { listFollowed } from '../model/following/tag-status.ts'
 import { ImageHolders } from '../model/images/holders.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
@@ -118,7 +120,19 @@ function describeVolume({ before, old, host }: Situation, volume: SwarmVolume): 
       text: `waits for 'tsswarm volume restore --allow-inconsistent', because its backups in ${repository} hold files that were changing`,
     }
   const doubt = backups?.repository === repository ? '' : ', if it has one by now'
-  return { fate: 'backup', text: `gets its latest backup from ${repository}${doubt}${when}` }
+  const text = `gets its latest backup from ${repository}${doubt}${when}`
+  return { fate: 'backup', text: `${text}${describeMisfit(before, volume)}` }
+}
+
+/** The backup of the swarm knows only the backups of volumes that were made before it. */
+function describeMisfit(view: View, volume: SwarmVolume): string {
+  const { succeededWallMs: wallMs, isEmpty, stack } = volume.backups ?? emptyBackupStatus
+  const misfit = wallMs > 0 && findMisfit(view, volume, { wallMs, isEmpty, stack })
+  if (!misfit) return ''
+  const revision = findRevisionOf(view, findVolumeStack(volume) ?? '', stack)
+  return revision === undefined
+    ? `; unless it has a later one, it may not fit its services, because ${misfit}`
+    : `; unless it has one from after the last deployment, its stack goes back to revision ${revision}`
 }
 
 /** Returns whether the host has files that are at least as new as those of the volume's home. */

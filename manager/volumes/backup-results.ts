@@ -46,7 +46,7 @@ export function withBackupResult(
     const failures = backups.failures + 1
     return { ...volume, backups: { ...backups, failedWallMs: wallMs, error, failures } }
   }
-  const { method, isEmpty, place, count, oldestWallMs, isFirst, expiredIds } =
+  const { method, isEmpty, place, count, oldestWallMs, isFirst, expiredIds, stack } =
     operation.facts ?? emptyBackupFacts
   const hasVanished = isFirst && backups.repository === repository && !operation.startsAgain
   // The trial restore of an empty backup says nothing about the first one with data.
@@ -65,7 +65,7 @@ export function withBackupResult(
     expiredIds: expiredIds.slice(0, EXPIRED_MAX).map(toExpiredId),
     vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
-  const described = { method, isEmpty, place, count, oldestWallMs }
+  const described = { method, isEmpty, place, count, oldestWallMs, stack }
   const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs
   const cleared = { failedWallMs: 0, error: '', failures: 0, isOfOtherData: false }
   return { ...volume, backups: { ...before, ...made, ...described, ...cleared, checkDueWallMs } }

@@ -19,6 +19,7 @@ import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
 import { isPruneReady, planPrune, withPruneResult } from '../model/backups/prune.ts'
 import { findCheckTurnMs, hasReserved } from '../model/backups/queue.ts'
+import { getStage, isBetweenJobs } from '../model/backups/sets.ts'
 import { chooseCare, withCareDone } from '../model/backups/shared-repository.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
@@ -189,7 +190,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
   const reserved = [!awaitsMirror(operation) && operation?.nodeId, claim && homeId]
   return [
-    ...(operation && kind
+    ...(operation && kind && !isBetweenJobs(operation)
       ? [{ nodeId: operation.nodeId, kind, atMs: 0, isOfOperation: true } as const]
       : []),
     ...(claim && !search && operation === undefined && !settings?.perNode
@@ -258,6 +259,7 @@ function waitsForRepository(view: View, volume: SwarmVolume): boolean {
 
 /** Returns where the volume is to be backed up now, unless it is known that the repository exists. */
 function findUnknownRepository({ operation, backups }: SwarmVolume): string | undefined {
+  if (getStage(operation) !== 'sending') return undefined
   const isDue =
     operation?.isStepDone === false && findOperationJob(operation) === getCreatingJob(operation)
   const repository = isDue ? operation.backup?.destination?.repository : undefined

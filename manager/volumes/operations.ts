@@ -24,6 +24,8 @@ import {
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
 import { type CodedError, hasReason, newError } from '../../rules/reasons/codes.ts'
 import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
+import { awaitsPairing } from '../model/backups/pairing.ts'
+import { isBetweenJobs } from '../model/backups/sets.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
@@ -144,7 +146,8 @@ export const advanceOperation: Step = (round, { operation }) => {
   if (operation.phase === 'stopping') return awaitStop(round, members)
   const isDone = ({ operation }: Member): boolean =>
     operation.isStepDone || findOperationJob(operation) === undefined
-  if (!members.every(isDone)) return {}
+  if (!members.every(isDone) || isBetweenJobs(operation)) return {}
+  if (members.some((member) => awaitsPairing(round.view, member))) return {}
   if (operation.phase === 'finishing' || !operation.stopsTasks)
     return {
       volumes: withOthersAfter(

@@ -6,6 +6,7 @@
 import { formatBytes } from '../../lib/amount.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
+import { emptyBackupPart } from '../../proto/gen/backups.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyBackupSettings, type VolumeSettings } from '../../proto/gen/specs.ts'
 import {
@@ -301,8 +302,9 @@ function backUp(
     )
   const plan = planBackup(moment.view, volume, backup)
   if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
-  const startsAgain = request.startAgain
-  return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request', startsAgain }))
+  const backupPart = { ...emptyBackupPart, stage: 'gathering' } as const
+  const asked = { cause: 'request', startsAgain: request.startAgain, backupPart } as const
+  return beginOperation(moment, [volume], () => ({ ...plan, ...asked }))
 }
 
 function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): Handled {

@@ -9,6 +9,7 @@ import { emptyBackupSettings } from '../../proto/gen/specs.ts'
 import type { KeptCopy, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
+import { planStackTerms } from '../model/backups/pairing.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
 import { findListedCopy, isInDoubt, listAdoptableCopies } from '../model/volumes/copies.ts'
@@ -67,7 +68,7 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
     findMissingSecret(view, listSecretNames(destination)) ?? chooseRestoreNode(view, volume, nodes)
   if (typeof target === 'string') return target
   const consent = { isAutomatic: true, allowsForeign: false, allowsLive: false }
-  const terms = planRestoreTerms(view, volume, consent)
+  const terms = { ...planRestoreTerms(view, volume, consent), stack: planStackTerms(view, volume) }
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id, terms } as const
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))

@@ -1,18 +1,23 @@
 /**
  * Begins backups, by the schedule or for a request, and decides how each gets a consistent copy. It
- * also ends the backups and checks that take too long.
+ * also ends the backups and checks that take too long. `backups/stages.ts` continues those of a set.
  */
 
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
+import { emptyBackupPart } from '../../proto/gen/backups.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { newCheckpointId } from '../../rules/data/checkpoints.ts'
 import { newError } from '../../rules/reasons/codes.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasPausedBackups } from '../model/backup-schedule.ts'
+import { getPresentMarks } from '../model/backups/code.ts'
 import { findBackupTurnMs } from '../model/backups/queue.ts'
+import { canFormSet, getStage, listPartners } from '../model/backups/sets.ts'
+import { wantsCheckpoints, withState } from '../model/checkpoints/sets.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
 import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
@@ -24,14 +29,19 @@ import {
   isFirstBackupDue,
   withOwedBackup,
 } from '../model/volumes/backups.ts'
-import { listUserTasks, listVolumeTasks, needsConversion } from '../model/volumes/homes.ts'
+import {
+  isShuttingDown,
+  listUserTasks,
+  listVolumeTasks,
+  needsConversion,
+} from '../model/volumes/homes.ts'
 import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
 import { awaitsGrowth, yieldsToGrowth } from './growth.ts'
 import { abandonOperation, beginOperation } from './operations.ts'
-import type { Moment, Step } from './step.ts'
+import type { Moment, Step, StepResult } from './step.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
 const RECHECK_MS = 10 * MINUTE_MS
@@ -42,6 +52,8 @@ const RECHECK_MS = 10 * MINUTE_MS
 const SETTLE_MS = 30 * SECOND_MS
 const SETTLE_SNAPSHOT_MS = 5 * SECOND_MS
 const START_MAX_MS = 10 * MINUTE_MS
+/** A backup waits this long for the other volumes of its set. */
+const GATHER_MS = 10 * MINUTE_MS
 
 export const backUpIfDue: Step = (round, volume, listed) => {
   // A full volume stops its tasks' work. The next backup uses what this one has stored.
@@ -84,15 +96,70 @@ const beginIfDue: Step = (round, volume) => {
   if (backup === undefined || attemptWallMs === undefined || volume.operation) return {}
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }
   if (isStarting(round, volume, backup)) return { nextMs: now + SECOND_MS }
-  // A backup ends a check, so a check that takes longer than the period would never succeed.
-  const isChecking = volume.jobs.some(({ kind }) => kind === 'check')
-  if (isChecking && getCheckDelayDays(view, volume, wallMs) > 1) return {}
+  if (hasLateCheck(round, volume)) return {}
   const plan = planBackup(view, volume, backup)
   if (typeof plan === 'string')
     return { volumes: [{ ...volume, backups: { ...backups, failedWallMs: wallMs, error: plan } }] }
   const turnMs = findBackupTurnMs(view, volume, round)
   if (turnMs !== undefined) return { nextMs: turnMs }
-  return { volumes: beginOperation(round, [volume], () => ({ ...plan, cause: 'schedule' })) }
+  return (
+    gatherSet(round, volume, attemptWallMs) ?? {
+      volumes: beginOperation(round, [volume], () => ({ ...plan, cause: 'schedule' })),
+    }
+  )
+}
+
+/** A backup ends a check, so a check that takes longer than the period would never succeed. */
+function hasLateCheck({ view, wallMs }: Moment, volume: SwarmVolume): boolean {
+  const isChecking = volume.jobs.some(({ kind }) => kind === 'check')
+  return isChecking && getCheckDelayDays(view, volume, wallMs) > 1
+}
+
+/**
+ * Begins the backups of the volume and its partners, or waits until those are free. Returns undefined
+ * if the volume is backed up alone. A partner that cannot take part leaves the set incomplete.
+ */
+export function gatherSet(
+  moment: Moment,
+  volume: SwarmVolume,
+  sinceWallMs: number,
+): StepResult | undefined {
+  const { view, now, wallMs, random } = moment
+  const all = [volume, ...listPartners(view, volume, volume.operation?.backup)]
+  if (!canFormSet(view, all)) return undefined
+  const isAsked = (each: SwarmVolume): boolean =>
+    getStage(each.operation) === 'gathering' &&
+    listPartners(view, each, each.operation?.backup).length > 0
+  const isBusy = (each: SwarmVolume): boolean => {
+    const { operation, settings, checkpoints } = each
+    if (checkpoints?.wish ?? checkpoints?.round) return true
+    if (operation !== undefined) return !isAsked(each)
+    const isNew = !volume.operation && settings?.backup && isStarting(moment, each, settings.backup)
+    return isNew || awaitsGrowth(view, each) || hasLateCheck(moment, each)
+  }
+  const busy = all.find(isBusy)
+  if (busy !== undefined && wallMs >= sinceWallMs && wallMs < sinceWallMs + GATHER_MS) {
+    const hindrance = volume.operation ? `it waits until volume ${busy.name} is free` : ''
+    return { hindrance, nextMs: now + SECOND_MS }
+  }
+  const marks = {
+    ...getPresentMarks(view, volume),
+    setId: newCheckpointId(wallMs, random),
+    members: new Map(all.map(({ id }) => [id, ''])),
+  }
+  const backupPart = { ...emptyBackupPart, stage: 'holding', marks } as const
+  const begun = all.flatMap((each): readonly SwarmVolume[] => {
+    const { operation, settings } = each
+    if (operation && isAsked(each))
+      return [{ ...each, operation: { ...operation, backupPart, phaseMs: now } }]
+    const mayBegin = (each === volume || !isBusy(each)) && !isShuttingDown(view, each.nodeId)
+    const plan = mayBegin && settings?.backup && planBackup(view, each, settings.backup)
+    if (typeof plan !== 'object') return []
+    return beginOperation(moment, [each], () => ({ ...plan, cause: 'schedule', backupPart }))
+  })
+  // The round of a regular checkpoint holds the writes of all block files at one instant.
+  const isHeld = begun.length > 1 && begun.every((each) => wantsCheckpoints(view, each))
+  return { volumes: isHeld ? begun.map((each) => withState(each, { nextMs: now })) : begun }
 }
 
 /** The schedule begins anew with another destination, whose first backup tests it at once. */

@@ -8,6 +8,7 @@ import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { getVolumeState, type StateKind } from '../model/volumes/life-cycle.ts'
 import type { View } from '../store/view.ts'
 import { adoptCopy } from './adoption.ts'
+import { advanceBackup } from './backups/stages.ts'
 import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
 import { findCopies } from './found-copies.ts'
 import { growIfDue } from './growth.ts'
@@ -46,6 +47,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [takeReports, ALL],
   [takeMoments, KNOWN],
   // What has begun ends before anything else begins.
+  [advanceBackup, ['operating']],
   [advanceOperation, ['operating', 'searching']],
   [searchNewest, ['searching']],
   [orderMaxLoss, KNOWN],

@@ -4,6 +4,7 @@
  */
 import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
 import { isBackedUpHourly } from '../model/backups/hourly.ts'
+import { isForOthers } from '../model/backups/sets.ts'
 import { isFirstBackupDue } from '../model/volumes/backups.ts'
 import { findVolume, listGroup } from '../model/volumes/homes.ts'
 import { viewAfter } from '../store/draft.ts'
@@ -39,7 +40,7 @@ function givesWay(volume: SwarmVolume, action: ActionKind): boolean {
   if (kind === 'restore') return cause === 'lost-home' && ENDS_RESTORE.includes(action)
   return (
     cause === 'schedule' &&
-    (isFirstBackupDue(volume) || isBackedUpHourly(volume)) &&
+    (isFirstBackupDue(volume) || isBackedUpHourly(volume) || isForOthers(volume)) &&
     ENDS_BACKUP.includes(action)
   )
 }

@@ -32,8 +32,23 @@ export const BACKUP_FACTS = {
   Origin: choice('this-volume', 'replaced-data', 'other-volume', 'other-swarm'),
 }
 
+export const STACK_FACTS = {
+  Revision: about(integer, "the stack's revision that has written the data"),
+  Set: about(text, 'the volumes that were backed up together have the same'),
+  OneInstant: about(flag, 'whether all volumes of the set are from one instant'),
+}
+
 export type BackupFactsJson = Infer<typeof BackupFactsJson>
-const BackupFactsJson = object({ CreatedAt: time, ...BACKUP_FACTS })
+const BackupFactsJson = object(
+  { CreatedAt: time, ...BACKUP_FACTS },
+  {
+    ...STACK_FACTS,
+    Missing: about(texts, 'the volumes of its set that got no backup'),
+    NewerAt: about(time, 'the newest backup, if a restore of the swarm has passed it over'),
+    ReturnedRevision: about(integer, 'the revision to which the stack went back for this data'),
+    Misfit: about(text, 'why the restored data may not fit the services'),
+  },
+)
 
 export type PlaceJson = Infer<typeof PlaceJson>
 const PlaceJson = object(PLACE)

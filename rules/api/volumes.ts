@@ -17,7 +17,7 @@ import {
   time,
 } from './schema.ts'
 import { BackupSettingsJson, DestinationJson, RequestedSettingsJson } from './volume-settings.ts'
-import { BACKUP_FACTS, VolumeStatus } from './volume-status.ts'
+import { BACKUP_FACTS, STACK_FACTS, VolumeStatus } from './volume-status.ts'
 
 export type VolumeBackupJson = Infer<typeof VolumeBackupJson>
 const VolumeBackupJson = object(
@@ -30,6 +30,7 @@ const VolumeBackupJson = object(
   },
   {
     ...BACKUP_FACTS,
+    ...STACK_FACTS,
     SwarmID: text,
     VolumeID: text,
     Size: about(integer, 'of the files in bytes, if restic has recorded it'),

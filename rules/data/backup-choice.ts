@@ -12,12 +12,13 @@ import {
   type RestoreTerms,
 } from '../../proto/gen/backups.ts'
 
-export type MarkedBackup = BackupMarks & {
-  readonly id: string
-  readonly owner: BackupOwner
-  /** When the backup began. */
-  readonly wallMs: number
-}
+export type MarkedBackup = Omit<BackupMarks, 'stack'> &
+  Partial<Pick<BackupMarks, 'stack'>> & {
+    readonly id: string
+    readonly owner: BackupOwner
+    /** When the backup began. */
+    readonly wallMs: number
+  }
 
 export type BackupWish = {
   readonly repository: string

@@ -39,24 +39,35 @@ export function listExpired<T extends DatedBackup>(
   if (keep === undefined || !Object.values(keep).some(Boolean)) return []
   const series = backups.filter(({ owner }) => getOrigin(owner, made.owner) === 'this-volume')
   const alike = series.filter(({ isEmpty }) => isEmpty === made.isEmpty)
-  const listLast = (count: number, getPeriod: (backup: T) => string | number): readonly T[] =>
-    [...new Map(alike.map((each) => [getPeriod(each), each])).values()].reverse().slice(0, count)
-  // Users also back up damaged data before they try a repair. The good data is then in the one before.
-  const requested = alike.flatMap(({ isRequested, wallMs }, at) =>
-    isRequested && made.wallMs - wallMs < REQUESTED_MS
-      ? alike.slice(Math.max(0, at - 1), at + 1)
-      : [],
-  )
   const kept = new Set([
-    ...requested,
     ...series.filter(({ id }) => keepIds.some((each) => each !== '' && id.startsWith(each))),
     // With a clock that was set back, the new backup is not the last one.
     made,
+    ...listKept(alike, keep, made.wallMs),
+  ])
+  return (made.isEmpty ? alike : series).filter((each) => !kept.has(each))
+}
+
+/** Returns the backups that one of the retention's rules keeps at this time. They come oldest first. */
+export function listKept<T extends DatedBackup>(
+  backups: readonly T[],
+  keep: BackupRetention,
+  nowWallMs: number,
+): readonly T[] {
+  const listLast = (count: number, getPeriod: (backup: T) => string | number): readonly T[] =>
+    [...new Map(backups.map((each) => [getPeriod(each), each])).values()].reverse().slice(0, count)
+  // Users also back up damaged data before they try a repair. The good data is then in the one before.
+  const requested = backups.flatMap(({ isRequested, wallMs }, at) =>
+    isRequested && nowWallMs - wallMs < REQUESTED_MS
+      ? backups.slice(Math.max(0, at - 1), at + 1)
+      : [],
+  )
+  return [
+    ...requested,
     ...listLast(keep.last, ({ id }) => id),
     ...listLast(keep.hourly, ({ wallMs }) => Math.floor(wallMs / HOUR_MS)),
     ...listLast(keep.daily, ({ dayMs }) => dayMs),
     ...listLast(keep.weekly, ({ dayMs }) => Math.floor((dayMs / DAY_MS + WEEK_OFFSET_DAYS) / 7)),
     ...listLast(keep.monthly, ({ month }) => month),
-  ])
-  return (made.isEmpty ? alike : series).filter((each) => !kept.has(each))
+  ]
 }

@@ -128,6 +128,7 @@ export class VolumeNode {
       },
       backups: {
         backUp: unused,
+        findUnchanged: unused,
         restore: unused,
         probe: unused,
         check: unused,

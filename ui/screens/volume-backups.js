@@ -99,8 +99,14 @@ function BackupList({ state, volume }) {
 }
 
 /** @param {VolumeBackupJson} backup */
-function describeBackup({ Method = 'unknown', Origin = 'this-volume', Empty: isEmpty }) {
-  const notes = [ORIGINS[Origin], isEmpty && 'holds no data'].filter(Boolean)
+function describeBackup(backup) {
+  const { Method = 'unknown', Origin = 'this-volume', Revision, OneInstant } = backup
+  const notes = [
+    ORIGINS[Origin],
+    backup.Empty && 'holds no data',
+    Revision && `revision ${Revision}`,
+    backup.Set && `with its stack, ${OneInstant ? 'at' : 'but not at'} one instant`,
+  ].filter(Boolean)
   return html`${METHODS[Method]} ${notes.map((note) => html`<span class="tag">${note}</span>`)}`
 }
 

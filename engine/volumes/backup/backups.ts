@@ -8,6 +8,7 @@ import type {
   BackupOwner,
   RepositoryPlace,
   RestoreTerms,
+  StackMarks,
 } from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
@@ -41,6 +42,9 @@ export type BackupRequest = BackupOccasion & {
   readonly care?: RepositoryCare
   /** Whether a deployment waits for it. */
   readonly isAwaited?: boolean
+  readonly stack?: StackMarks | undefined
+  /** The names of the volumes that share sets with this one, by their ids. */
+  readonly partners?: ReadonlyMap<string, string> | undefined
 }
 
 export type RestoreRequest = {
@@ -85,6 +89,8 @@ export interface Backups {
   /** Throws unless the repository is whole, and the volume's newest backup can be restored. */
   check(request: CheckRequest, options: JobOptions): Promise<BackupFacts>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
+  /** Returns the id of the last backup if it may stand for this one. It does not ask the repository. */
+  findUnchanged(request: BackupRequest, signal: AbortSignal): Promise<string | undefined>
   /** Removes the backups whose ids begin so, and frees their space. The signal ends only the wait for that. */
   prune(access: BackupAccess, expiredIds: readonly string[], signal: AbortSignal): Promise<void>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>

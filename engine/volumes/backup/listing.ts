@@ -4,6 +4,8 @@ import {
   type BackupMarks,
   type BackupMethod,
   emptyBackupOwner,
+  emptyStackMarks,
+  type StackMarks,
 } from '../../../proto/gen/backups.ts'
 import type { DatedBackup } from '../../../rules/data/backup-retention.ts'
 import type { Repository } from './repository.ts'
@@ -38,13 +40,20 @@ export function listMarkFlags(
     `method=${method}`,
     isEmpty && 'empty',
     isRequested && REQUESTED_TAG,
+    ...listStackTags(marks.stack ?? emptyStackMarks),
   ]
   return [`--host=${name}`, ...tags.filter(Boolean).map((tag) => `--tag=${tag}`)]
 }
 
-/** Returns the backups of all volumes that had this name. */
-export function listBackups(repository: Repository, name: string): Promise<readonly Snapshot[]> {
-  return listSnapshots(repository, [`--host=${name}`, `--tag=${VOLUME_TAG}`])
+/** Returns the backups of all volumes that had this name, and those of the partners. */
+export async function listBackups(
+  repository: Repository,
+  name: string,
+  partners: ReadonlyMap<string, string> = new Map(),
+): Promise<readonly Snapshot[]> {
+  const hosts = [name, ...partners.values()].map((each) => `--host=${each}`)
+  const all = await listSnapshots(repository, [...hosts, `--tag=${VOLUME_TAG}`])
+  return all.filter(({ host, owner }) => host === name || partners.has(owner.volumeId))
 }
 
 /** Returns the backups that the flags select, with their full ids, oldest first. */
@@ -96,11 +105,36 @@ function toSnapshot(json: Json): Snapshot {
     owner: {
       swarmId: read('swarm'),
       volumeId: read('volume'),
-      series: /^\d{1,15}$/.test(read('series')) ? Number(read('series')) : 0,
+      series: readNumber(tags, 'series'),
       isContinued: tags.includes('continued'),
     },
     method: METHODS.find((each) => each === read('method')) ?? guess,
     isEmpty: tags.includes('empty'),
     isRequested: tags.includes(REQUESTED_TAG),
+    stack: readStackMarks(tags),
   }
+}
+
+function listStackTags({ code, revision, setId, pointId, members }: StackMarks): readonly string[] {
+  return [
+    ...Object.entries({ code, revision, set: setId, point: pointId }).flatMap(([key, value]) =>
+      value ? `${key}=${value}` : [],
+    ),
+    ...[...members].map(([volumeId, earlierId]) => `member=${volumeId}:${earlierId}`),
+  ]
+}
+
+function readStackMarks(tags: readonly string[]): StackMarks | undefined {
+  const [code, setId] = [readTag(tags, 'code'), readTag(tags, 'set')]
+  if (code === '' && setId === '') return undefined
+  const members = tags.flatMap((tag) => {
+    const [, volumeId, earlierId = ''] = /^member=(.+):(.*)$/.exec(tag) ?? []
+    return volumeId === undefined ? [] : [[volumeId, earlierId] as const]
+  })
+  const [revision, pointId] = [readNumber(tags, 'revision'), readTag(tags, 'point')]
+  return { code, revision, setId, pointId, members: new Map(members) }
+}
+
+function readNumber(tags: readonly string[], key: string): number {
+  return Number(/^\d{1,15}$/.exec(readTag(tags, key))?.[0] ?? 0)
 }

@@ -12,12 +12,13 @@ import { MINUTE_MS } from '../../../lib/clock.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
-import { type BackupFacts, emptyBackupFacts } from '../../../proto/gen/backups.ts'
+import { type BackupFacts, emptyBackupFacts, type StackMarks } from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
-import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/data/backup-choice.ts'
+import { BACKUP_ID_LENGTH, getOrigin } from '../../../rules/data/backup-choice.ts'
 import { type Part, planParts } from '../../../rules/data/backup-parts.ts'
 import { EXPIRED_MAX, listExpired, toExpiredId } from '../../../rules/data/backup-retention.ts'
+import { chooseFitting, listKeptInSets } from '../../../rules/data/backup-sets.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type {
@@ -101,11 +102,11 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     return this.#read(access, signal, async (repository) => {
       await repository.probe()
       const backups = await listBackups(repository, name)
-      return backups.map(({ id, wallMs, bytes, owner, method, isEmpty }) => ({
+      return backups.map(({ id, wallMs, bytes, owner, method, isEmpty, stack }) => ({
         id: shorten(id),
         wallMs,
         bytes,
-        marks: { owner, method, isEmpty },
+        marks: { owner, method, isEmpty, stack },
       }))
     })
   }
@@ -136,28 +137,37 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, owner, care } = request
+    const { access, name, owner, care, stack, partners } = request
     const host = isInBackground(request) ? withLowPriority(this.#host) : this.#host
     const backUp = async (repository: Repository): Promise<BackupResult> => {
-      const mayReuse = isHourly(request) && request.method === 'snapshot'
-      const digest = mayReuse ? await readDigest(host, request, options.signal) : undefined
+      const digest = mayReuse(request) ? await readDigest(host, request, options.signal) : undefined
       const last = this.#lastBackups.find(owner.volumeId, digest)
-      const reused = last && (await findIfNewest(repository, name, last))
+      // The other backups of a set must name the one that stands for this volume.
+      const isNamed = !stack?.setId || stack.members.get(owner.volumeId) === last?.snapshot
+      const reused = last && isNamed ? await findIfNewest(repository, request, last) : undefined
       const { snapshot, bytes } = reused ?? (await this.#saveWhole(repository, request, options))
-      const backups = reused?.backups ?? (await listBackups(repository, name))
+      const all = reused?.all ?? (await listBackups(repository, name, partners))
+      const backups = all.filter((each) => each.host === name)
       const made = backups.findLast(({ id }) => id.startsWith(snapshot))
       if (made === undefined)
         throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
       if (!reused) this.#lastBackups.note(owner.volumeId, digest, { snapshot, bytes })
-      const expired = listDue(backups, made, request)
+      const expired = listDue(all, made, request)
       const expiredIds = care === 'none' ? expired.map(({ id }) => toExpiredId(id)) : []
       await this.#forget(repository, access, owner.volumeId, care === 'none' ? [] : expired)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
       const isFirst = !reused && backups.length === 1
-      return { snapshot, bytes, facts: { ...toFacts(made, left), place, isFirst, expiredIds } }
+      const facts = { ...toFacts(made, left, stack), place, isFirst, expiredIds }
+      return { snapshot, bytes, facts }
     }
     return this.#write(access, options.signal, backUp, host)
+  }
+
+  async findUnchanged(request: BackupRequest, signal: AbortSignal): Promise<string | undefined> {
+    if (!mayReuse(request)) return undefined
+    const digest = await readDigest(withLowPriority(this.#host), request, signal)
+    return this.#lastBackups.find(request.owner.volumeId, digest)?.snapshot
   }
 
   async prune(access: BackupAccess, ids: readonly string[], signal: AbortSignal): Promise<void> {
@@ -179,8 +189,10 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     return this.#read(access, options.signal, async (repository) => {
       await repository.probe()
       const wish = { ...request, repository: access.repository }
-      const chosen = chooseBackup(await listBackups(repository, name), wish)
-      if (typeof chosen === 'string') throw refusal(chosen, 'failed-precondition')
+      const all = await listBackups(repository, name, terms?.stack?.partners)
+      const fitting = chooseFitting(all, wish)
+      if (typeof fitting === 'string') throw refusal(fitting, 'failed-precondition')
+      const { backup: chosen, marks, newerWallMs } = fitting
       const { id, owner } = chosen
       const contents = await readContents(repository, id)
       const totalBytes = contents.bytes
@@ -192,7 +204,12 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
         options,
       )
       const origin = getOrigin(owner, terms?.owner ?? owner)
-      const facts = { ...toFacts(chosen, []), origin, isEmpty: totalBytes === 0 }
+      const facts = {
+        ...toFacts(chosen, [], marks),
+        origin,
+        newerWallMs,
+        isEmpty: totalBytes === 0,
+      }
       return { snapshot: shorten(id), bytes: totalBytes, facts }
     })
   }
@@ -443,25 +460,32 @@ function isHourly({ isRequested, keep }: BackupRequest): boolean {
   return !isRequested && Boolean(keep?.hourly)
 }
 
-/** Returns the backups to give up now. */
+function mayReuse(request: BackupRequest): boolean {
+  return isHourly(request) && request.method === 'snapshot'
+}
+
+/** Returns the backups to give up now. `backups` include those of the partners. */
 function listDue(
   backups: readonly Snapshot[],
   made: Snapshot,
   request: BackupRequest,
 ): readonly Snapshot[] {
-  const expired = listExpired(backups, made, request.keep, request.keepBackupIds)
+  const { keep, keepBackupIds = [], partners = new Map() } = request
+  const inSets = listKeptInSets(backups, made, [...partners.keys()], keep)
+  const expired = listExpired(backups, made, keep, [...keepBackupIds, ...inSets])
   const isBatched = isHourly(request) && request.care !== 'none'
   return isBatched && expired.length < HOURLY_BATCH ? [] : expired.slice(0, EXPIRED_MAX)
 }
 
-/** Adds the volume's backups to `last`, if a restore would take it. A real backup names any fault. */
+/** Adds the listed backups to `last`, if a restore would take it. A real backup names any fault. */
 async function findIfNewest(
   repository: Repository,
-  name: string,
+  { name, partners }: BackupRequest,
   last: BackupResult,
-): Promise<(BackupResult & { readonly backups: readonly Snapshot[] }) | undefined> {
-  const backups = await listBackups(repository, name).catch(() => [])
-  return backups.at(-1)?.id.startsWith(last.snapshot) ? { ...last, backups } : undefined
+): Promise<(BackupResult & { readonly all: readonly Snapshot[] }) | undefined> {
+  const all = await listBackups(repository, name, partners).catch(() => [])
+  const newest = all.findLast(({ host }) => host === name)
+  return newest?.id.startsWith(last.snapshot) ? { ...last, all } : undefined
 }
 
 async function exists(repository: Repository): Promise<boolean> {
@@ -485,11 +509,12 @@ async function checkNoBackups(address: string): Promise<void> {
     )
 }
 
-function toFacts(backup: Snapshot, all: readonly Snapshot[]): BackupFacts {
+function toFacts(backup: Snapshot, all: readonly Snapshot[], marks?: StackMarks): BackupFacts {
   const { wallMs, method, isEmpty, owner } = backup
   const own = all.filter((each) => each.owner.volumeId === owner.volumeId && !each.isEmpty)
   const oldestWallMs = own[0]?.wallMs ?? 0
-  return { ...emptyBackupFacts, wallMs, method, isEmpty, count: own.length, oldestWallMs }
+  const stack = marks && { ...marks, members: new Map() }
+  return { ...emptyBackupFacts, wallMs, method, isEmpty, count: own.length, oldestWallMs, stack }
 }
 
 function shorten(id: string): string {

@@ -22,7 +22,7 @@ export type Saved = BackupResult & { readonly flaw: string | undefined }
 
 export async function saveFolder(
   repository: Repository,
-  { name, owner, method, folder, exclude, isRequested = false }: BackupRequest,
+  { name, owner, method, folder, exclude, stack, isRequested = false }: BackupRequest,
   { onProgress }: JobOptions,
 ): Promise<Saved> {
   let summary: Json
@@ -38,7 +38,7 @@ export async function saveFolder(
   const path = await realpath(folder)
   const cwd = dirname(path)
   const isEmpty = !(await holdsData(Buffer.from(path)))
-  const marks = listMarkFlags(name, { owner, method, isEmpty, isRequested })
+  const marks = listMarkFlags(name, { owner, method, isEmpty, isRequested, stack })
   const excluded = exclude.map((pattern) => `--exclude=${anchor(path, pattern)}`)
   const args = ['backup', '--json', ...marks, ...excluded, '--', basename(path)]
   const startMs = Date.now()

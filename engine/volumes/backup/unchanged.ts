@@ -17,7 +17,7 @@ type Last = BackupResult & { readonly digest: string; readonly madeMs: number }
 /** Returns a digest of all that the backup depends on, or undefined if the files cannot be listed. */
 export async function readDigest(
   { programs, prefix }: Pick<ResticHost, 'programs' | 'prefix'>,
-  { folder, access, owner, exclude }: BackupRequest,
+  { folder, access, owner, exclude, stack }: BackupRequest,
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const path = await realpath(folder)
@@ -25,7 +25,8 @@ export async function readDigest(
   const { io, ended } = await programs.start(sandboxed(argv, { program: 'find', live: path }), {
     signal,
   })
-  const hash = createHash('sha256').update(JSON.stringify([access.repository, owner, exclude]))
+  const terms = [access.repository, owner, exclude, stack?.code]
+  const hash = createHash('sha256').update(JSON.stringify(terms))
   for await (const piece of io.end()) hash.update(piece)
   const { code } = await ended
   signal.throwIfAborted()

@@ -19,8 +19,18 @@ export async function takeBlockSnapshot(
   file: BlockFile,
   daemon: StorageDaemon,
 ): Promise<string> {
+  await fixBlockSnapshot(host, file, daemon)
+  return showBlockSnapshot(host, file, daemon)
+}
+
+/** The first half of `takeBlockSnapshot`. It is quick, and works while the writes are held. */
+export async function fixBlockSnapshot(
+  host: Commands,
+  file: BlockFile,
+  daemon: StorageDaemon,
+): Promise<void> {
   await dropBlockSnapshot(host, file, daemon)
-  const { loop, folder } = locate(file)
+  const { folder } = locate(file)
   const { size } = await stat(file.path)
   const saved = join(folder, 'saved')
   await mkdir(folder, { mode: 0o700 })
@@ -36,6 +46,17 @@ export async function takeBlockSnapshot(
     'on-cbw-error': 'break-snapshot',
   })
   await putUnder(monitor, TOP, 'saver')
+}
+
+/** The second half of `takeBlockSnapshot`. */
+export async function showBlockSnapshot(
+  host: Commands,
+  file: BlockFile,
+  daemon: StorageDaemon,
+): Promise<string> {
+  const { loop, folder } = locate(file)
+  const { size } = await stat(join(folder, 'saved'))
+  using monitor = await daemon.connect()
   await monitor.call('blockdev-add', {
     driver: 'snapshot-access',
     'node-name': 'moment',

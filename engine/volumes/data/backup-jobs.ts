@@ -1,30 +1,33 @@
 /** Carries out the jobs about backups. `../backup/backups.ts` reads and writes the repository. */
+import { MINUTE_MS } from '../../../lib/clock.ts'
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
-import { emptyBackupOwner } from '../../../proto/gen/backups.ts'
+import { Turns } from '../../../lib/io/turns.ts'
+import {
+  emptyBackupFacts,
+  emptyBackupOwner,
+  emptyBackupPart,
+  emptyStackMarks,
+} from '../../../proto/gen/backups.ts'
 import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import { BLOCK_BYTES, type Contents } from '../../../rules/data/inodes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobProgress, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
-import type { BlockFile } from '../blocks/block-file.ts'
-import { BlockMount } from '../blocks/block-mount.ts'
-import { dropBlockSnapshot, takeBlockSnapshot } from '../blocks/block-snapshot.ts'
 import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
-import { type Commands, readInodes, syncFileSystem, watchRoom } from '../commands.ts'
+import { readInodes, watchRoom } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
-import type { VolumeStore } from '../volume-store.ts'
+import { BackupSnapshots, type BackupSnapshotsOptions } from './backup-snapshots.ts'
 import type { Copies } from './copies.ts'
-import { type LiveCopies, refuseWriters } from './live-copies.ts'
-import type { Pool } from './pools.ts'
-import { deleteSnapshots, takeSnapshot } from './snapshots.ts'
+import { refuseWriters } from './live-copies.ts'
 
-export type BackupJobsOptions = {
-  readonly host: Commands
-  readonly backups: Pick<Backups, 'probe' | 'backUp' | 'check' | 'prune' | 'restore'>
+export type BackupJobsOptions = BackupSnapshotsOptions & {
+  readonly backups: Pick<
+    Backups,
+    'probe' | 'backUp' | 'findUnchanged' | 'check' | 'prune' | 'restore'
+  >
   readonly exec: Runtime['exec']
-  readonly store: VolumeStore
   readonly copies: Copies
-  readonly live: LiveCopies
   readonly checkpoints: Pick<NodeCheckpoints, 'extract'>
 }
 
@@ -33,10 +36,14 @@ const FULL =
   'there is no space left for the restored files: free some space, or choose another node'
 
 export class BackupJobs {
+  readonly snapshots: BackupSnapshots
   readonly #options: BackupJobsOptions
+  /** All volumes of a set are compared at once, and each walk reads all folders. */
+  readonly #walks = new Turns(2, MINUTE_MS)
 
   constructor(options: BackupJobsOptions) {
     this.#options = options
+    this.snapshots = new BackupSnapshots(options)
   }
 
   async probe(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
@@ -67,65 +74,38 @@ export class BackupJobs {
   }
 
   async backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
-    const { host, backups, store } = this.#options
+    const { backups, store } = this.#options
     const { volumeId, name, epoch, owner = { ...emptyBackupOwner, volumeId } } = order
     const { keep, keepBackupIds, care, exclude, isRequested, isAwaited, expectsRepository } = order
+    const { stage, marks: stack, partners } = order.backupPart ?? emptyBackupPart
     const wishes = { keep, keepBackupIds, care, exclude, isRequested, isAwaited, expectsRepository }
-    const request = { access: getAccess(order), name, owner, ...wishes }
+    const request = { access: getAccess(order), name, owner, stack, partners, ...wishes }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
-    const { data, subvolume, blockFile } = live
+    const hasSnapshots = (live.subvolume ?? live.blockFile) !== undefined
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
     // The managers have stopped the volume's tasks, but they cannot stop other containers.
-    else if ((subvolume ?? blockFile) === undefined) await refuseWriters(store, name)
-    const saveSnapshot = (folder: string, signal: AbortSignal): Promise<JobResult> => {
+    else if (!hasSnapshots) await refuseWriters(store, name)
+    if (!hasSnapshots) {
+      const method = order.command.length > 0 ? 'live' : 'stopped'
+      return await backups.backUp({ ...request, folder: live.data, method }, options)
+    }
+    const use = { volumeId, live, setId: stack?.setId ?? '', keeps: stage === 'comparing' }
+    return await this.snapshots.use(use, async ({ folder, pointId, isKept, full }) => {
+      const signal = AbortSignal.any([options.signal, full])
+      const asked = { ...request, folder, method: 'snapshot' } as const
+      if (use.keeps) {
+        const unchanged = await this.#walks.run(signal, () => backups.findUnchanged(asked, signal))
+        const facts = { ...emptyBackupFacts, stack: { ...emptyStackMarks, pointId } }
+        return { snapshot: unchanged ?? '', facts }
+      }
       const onProgress = (progress: JobProgress): void =>
         options.onProgress({ ...progress, hasInstant: isAwaited })
       // The deployment can go on now, even if a prune has locked the repository.
       if (isAwaited) onProgress({ bytes: 0, totalBytes: 0 })
-      return backups.backUp({ ...request, folder, method: 'snapshot' }, { signal, onProgress })
-    }
-    if (blockFile !== undefined)
-      return await this.#withBlockSnapshot(blockFile, (folder, full) =>
-        saveSnapshot(folder, AbortSignal.any([options.signal, full])),
-      )
-    if (subvolume === undefined) {
-      const method = order.command.length > 0 ? 'live' : 'stopped'
-      return await backups.backUp({ ...request, folder: data, method }, options)
-    }
-    await this.#deleteSnapshot(volumeId, subvolume.pool)
-    try {
-      const folder = await takeSnapshot(host, subvolume, nameSnapshot(volumeId))
-      return await saveSnapshot(folder, options.signal)
-    } finally {
-      await this.#deleteSnapshot(volumeId, subvolume.pool)
-    }
-  }
-
-  /** Such a snapshot takes room on the node's disk for each block that the tasks overwrite. */
-  async #withBlockSnapshot(
-    file: BlockFile,
-    work: (folder: string, full: AbortSignal) => Promise<JobResult>,
-  ): Promise<JobResult> {
-    const { host } = this.#options
-    const { front } = new BlockMount(host, file)
-    const full = refusal(
-      "the node's disk has no room for the snapshot: free some space",
-      'resource-exhausted',
-    )
-    using room = watchRoom(file.folder, full)
-    try {
-      await syncFileSystem(host, file.root)
-      return await work(await takeBlockSnapshot(host, file, front), room.signal)
-    } catch (error) {
-      throw room.signal.aborted ? full : error
-    } finally {
-      await dropBlockSnapshot(host, file, front)
-    }
-  }
-
-  /** Deletes the snapshot from which a backup reads. A crash can leave it behind. */
-  async #deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
-    await deleteSnapshots(this.#options.host, pool, (name) => name === nameSnapshot(volumeId))
+      // A restart of the daemon loses the set's snapshot. A later one is better than no backup.
+      const alone = use.setId !== '' && !isKept && { stack: { ...emptyStackMarks, code: CHANGING } }
+      return backups.backUp({ ...asked, ...alone }, { signal, onProgress })
+    })
   }
 
   async restore(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
@@ -198,11 +178,6 @@ export class BackupJobs {
       await session.close()
     }
   }
-}
-
-/** The name is always the same, so that the next backup can skip unchanged files. */
-function nameSnapshot(volumeId: string): string {
-  return `${volumeId}.backup`
 }
 
 function getAccess({ access, name }: VolumeOrder): BackupAccess {

@@ -214,6 +214,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#checkpoints.setReaders(readers)
     this.#links.setHomes(homes)
     this.#filling.setHomes(homes)
+    this.#backupJobs.snapshots.setHomes(homes)
     this.#mirrors.setOrders(mirrors)
     for (const mirror of mirrors)
       for (const image of mirror.images) this.#images.provideLater(image, mirror)
@@ -292,8 +293,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         return this.#backupJobs.check(order, options)
       case 'prune':
         return this.#backupJobs.prune(order, options)
-      case 'checkpoint':
-        return { checkpoints: await this.#checkpoints.run(order, options) }
+      case 'checkpoint': {
+        const checkpoints = await this.#checkpoints.run(order, options)
+        await this.#backupJobs.snapshots.followCheckpoint(order)
+        return { checkpoints }
+      }
       default:
         return order.kind satisfies never
     }
@@ -370,6 +374,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   async close(): Promise<void> {
     clearInterval(this.#reliefTimer)
     this.#sender.setHomes([])
+    this.#backupJobs.snapshots.setHomes([])
     this.#images.close()
     this.#mirrors.close()
     this.#checkpoints.close()

@@ -84,6 +84,7 @@ export class Support {
       volumes,
       isPartial,
       listsCopies: true,
+      backupSets: true,
       copies,
       mirrors: await this.#canMirror(),
       roomBytes: await this.#readRoom(),

@@ -259,20 +259,23 @@ test('a restored swarm takes the newest hourly backup, although it has never hea
 })
 
 describe('turns', () => {
-  test('a node runs two scheduled backups, beside an owed and a requested one', () => {
+  test('a node runs two scheduled backups, beside an owed one, and a requested one waits', () => {
     const swarm = new Swarm()
     swarm.fill(6)
     withDatabase(swarm).held.add('backup')
     while ((swarm.count('backup')[0] ?? 0) < 2) swarm.pass(MINUTE_MS)
     swarm.pass(MINUTE_MS)
-    const [one, other] = [...swarm.view.volumes.list()].filter(({ operation }) => !operation)
+    const [one, other] = [...swarm.view.volumes.list()].filter(
+      ({ name, operation }) => name !== 'data' && !operation,
+    )
     expect(swarm.count('backup')).toEqual([2])
 
     swarm.remove(one?.name ?? '')
     swarm.pass(MINUTE_MS)
     swarm.ask(BACK_UP, other?.name)
 
-    expect(swarm.count('backup')).toEqual([4])
+    expect(swarm.count('backup')).toEqual([3])
+    expect(swarm.volume(other?.name).hindrance).toBe('it waits for its turn')
   })
 
   test('a repository takes four of 30 backups at once, and all get their turn', () => {

@@ -1,8 +1,7 @@
 /**
- * Lets scheduled backups, checks and prunes take turns, so that they spare the memory of a node and
- * the repository that they share. No queue is stored: a volume that must wait asks again a moment
- * later. A stack's way back and a volume's backup that a user has asked for take a turn too, but
- * never wait for one.
+ * Lets backups, checks and prunes take turns, so that they spare the memory of a node and the
+ * repository that they share. No queue is stored: a volume that must wait asks again a moment later.
+ * A stack's way back takes a turn too, but never waits for one.
  */
 import { MIB } from '../../../lib/amount.ts'
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
@@ -12,6 +11,7 @@ import type { View } from '../../store/view.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
 import type { Stamp } from '../task.ts'
 import { isBackupOverdue, isFirstBackupDue } from '../volumes/backups.ts'
+import { getStage } from './sets.ts'
 
 const NODE_MAX = 2
 /** A node with less memory has one turn. */
@@ -29,11 +29,13 @@ export type Turn = {
   readonly sinceMs: number
 }
 
-/** Returns when the volume's scheduled backup asks again, or undefined if it may begin now. */
+/** Returns when the volume's backup asks again, or undefined if it may begin now. */
 export function findBackupTurnMs(view: View, volume: SwarmVolume, at: Stamp): number | undefined {
   // One more turn is only for a backup that is owed.
   if (hasTurn(view, volume, at, volume.backups?.owedWallMs ? 1 : 0)) return undefined
-  const isUrgent = isFirstBackupDue(volume) || isBackupOverdue(volume, at.wallMs)
+  // A user or a snapshot waits for a backup that has begun.
+  const isUrgent =
+    volume.operation !== undefined || isFirstBackupDue(volume) || isBackupOverdue(volume, at.wallMs)
   return (
     at.now +
     (isUrgent && !isReserved(view, getRepository(volume), at.now) ? ASK_MS.urgent : ASK_MS.routine)
@@ -55,7 +57,10 @@ export function awaitsTurn(view: View, run: BackupRun, wallMs: number): boolean 
 
 /** Returns whether this change takes a turn. Two of one round would not know of each other. */
 export function takesTurn(before: SwarmVolume, after: SwarmVolume): boolean {
-  const beginsBackup = before.operation === undefined && after.operation?.kind === 'backup'
+  const beginsBackup =
+    after.operation?.kind === 'backup' &&
+    (before.operation === undefined ||
+      (getStage(before.operation) === 'queued' && holdsTurn(after)))
   const beginsCare = after.jobs.some(isCare) && !before.jobs.some(isCare)
   return beginsBackup || beginsCare || (hasReserved(after) && !hasReserved(before))
 }
@@ -122,8 +127,8 @@ function hasTurn(view: View, volume: SwarmVolume, at: Stamp, extra: number): boo
   )
 }
 
-function getRepository({ settings }: SwarmVolume): string {
-  return settings?.backup?.destination?.repository ?? ''
+function getRepository({ settings, operation }: SwarmVolume): string {
+  return (operation?.backup ?? settings?.backup)?.destination?.repository ?? ''
 }
 
 function isRecent({ sinceMs }: Turn, now: number): boolean {
@@ -132,7 +137,7 @@ function isRecent({ sinceMs }: Turn, now: number): boolean {
 
 /** A backup can wait for days until it may stop the tasks, and runs no program meanwhile. */
 function holdsTurn({ operation, jobs, hindrance }: SwarmVolume): boolean {
-  if (operation?.kind !== 'backup') return false
+  if (operation?.kind !== 'backup' || getStage(operation) !== 'sending') return false
   const isWaiting = operation.stopsTasks && operation.phase === 'preparing' && hindrance !== ''
   return !isWaiting || jobs.some(({ isOfOperation }) => isOfOperation)
 }

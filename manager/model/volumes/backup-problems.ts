@@ -6,7 +6,9 @@ import { DAY_MS, HOUR_MS } from '../../../lib/clock.ts'
 import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
+import { findVolumeStack } from '../backups/code.ts'
 import { findPruneError } from '../backups/prune.ts'
+import { listRevisions } from '../stacks.ts'
 import { findCheckWallMs, findLastingObstacle, getCheckDelayDays } from './backup-checks.ts'
 import { hasOwnBackup, isBackupOverdue } from './backups.ts'
 import { findUsersDatabase } from './databases.ts'
@@ -64,6 +66,24 @@ const checkVanished: Check = (_view, { name, backups }, wallMs) => {
   ]
 }
 
+/** Only a user can tell whether the services work with such data, so this is listed for a day, or until a deployment. */
+const checkPairing: Check = (view, volume, wallMs) => {
+  const { name, outcomes } = volume
+  const { facts, endedWallMs = 0 } = outcomes.findLast(({ kind }) => kind === 'restore') ?? {}
+  if (!(facts?.misfit || facts?.returnedRevision) || wallMs > endedWallMs + DAY_MS) return []
+  const stack = findVolumeStack(volume) ?? ''
+  if ((listRevisions(view, stack)[0]?.history[0]?.createdMs ?? 0) > endedWallMs) return []
+  if (facts.misfit)
+    return [
+      problem(
+        `volume ${name} may not fit its services since its restore, because ${facts.misfit}`,
+        `deploy the Compose file of that time, or choose other data with 'tsswarm volume backups ${name}'`,
+      ),
+    ]
+  const message = `stack ${stack} went back to revision ${facts.returnedRevision}, which has written the restored data of volume ${name}`
+  return [{ ...problem(message, 'deploy its newest version again'), severity: 'warning' }]
+}
+
 const checkPlace: Check = (_view, volume) => {
   const { repository, place } = volume.backups ?? emptyBackupStatus
   return hasOwnBackup(volume) ? listMisplaced(`volume ${volume.name}`, repository, place) : []
@@ -106,6 +126,7 @@ export const BACKUP_CHECKS: Readonly<Record<string, Check>> = {
   'hanging-backup': checkHanging,
   'empty-backup': checkEmpty,
   'vanished-backups': checkVanished,
+  'restored-code': checkPairing,
   'misplaced-backup': checkPlace,
   'backup-check': checkTrial,
   'backup-prune': checkPrune,

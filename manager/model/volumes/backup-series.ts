@@ -45,7 +45,13 @@ export function planRestoreTerms(
 ): RestoreTerms {
   const { untilWallMs = 0 } = consent
   const assumesLive = readsLiveFiles(source)
-  return { ...consent, untilWallMs, owner: getBackupOwner(view, source), assumesLive }
+  return {
+    ...consent,
+    untilWallMs,
+    owner: getBackupOwner(view, source),
+    assumesLive,
+    stack: undefined,
+  }
 }
 
 /** Returns whether the volume's newest backup is likely to need consent. Only a node can be sure. */

@@ -21,6 +21,7 @@ import {
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { listExpiredIds } from '../backups/prune.ts'
+import { getHeldSetId, toOrderedPart } from '../backups/sets.ts'
 import { listCheckpointOrders, listReaders } from '../checkpoints/orders.ts'
 import { listPinnedBackups } from '../checkpoints/points.ts'
 import { isRewinding } from '../checkpoints/rewinding.ts'
@@ -153,6 +154,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     isInDoubt: volume.hasBlockFile && isInDoubt(volume),
     growingBytes: getGrowingBytes(volume),
     watchesInodes: volume.hasBlockFile,
+    backupSetId: getHeldSetId(volume),
   }
 }
 
@@ -270,6 +272,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         ...order,
         access,
         owner: getNewBackupOwner(view, volume),
+        backupPart: toOrderedPart(view, volume),
         keep: findRetention(volume),
         keepBackupIds: listPinnedBackups(volume),
         isRequested: operation?.cause === 'request',

@@ -1,0 +1,64 @@
+/**
+ * Pairs the code of a restored stack with its data. A volume whose backup is from another revision
+ * waits with its new copy. If all of the stack's data is from that revision, the stack returns to it.
+ * Otherwise the restore goes on, and its result names the mismatch.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import type { BackupFacts } from '../../proto/gen/backups.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { findRevisionOf, findVolumeStack } from '../model/backups/code.ts'
+import { awaitsPairing, findMisfit, findRestored } from '../model/backups/pairing.ts'
+import { listSet } from '../model/checkpoints/sets.ts'
+import type { Change } from '../store/change.ts'
+import type { Reconcile, Round } from '../store/round.ts'
+
+/** Returns the changes that give a stack an earlier revision, or why it cannot have it. */
+export type RollBack = (round: Round, stack: string, revision: number) => readonly Change[] | string
+
+export function newPairingReconciler(rollBack: RollBack): Reconcile {
+  return (round) => {
+    const { view, now } = round
+    const waiting = [...view.volumes.by('phase', 'preparing')].filter((each) =>
+      awaitsPairing(view, each),
+    )
+    for (const [stack = '', volumes] of Map.groupBy(waiting, findVolumeStack)) {
+      const used = listSet(view, stack).filter(({ users }) => users.length > 0)
+      if (used.some(isFetching)) continue
+      return { changes: pair(round, { stack, used, volumes }, rollBack), nextMs: now }
+    }
+    return { changes: [], nextMs: waiting.length > 0 ? now + SECOND_MS : undefined }
+  }
+}
+
+/** A volume whose restore has failed, or cannot begin, holds no other one up. */
+function isFetching({ operation, isRestoreDue, hindrance }: SwarmVolume): boolean {
+  return operation
+    ? operation.kind === 'restore' && !operation.isStepDone
+    : isRestoreDue && !hindrance
+}
+
+type Case = { readonly stack: string } & Record<'used' | 'volumes', readonly SwarmVolume[]>
+
+function pair(round: Round, { stack, used, volumes }: Case, rollBack: RollBack): readonly Change[] {
+  const { view } = round
+  const note = (add: (volume: SwarmVolume, facts: BackupFacts) => Partial<BackupFacts>): Change[] =>
+    volumes.flatMap((volume) => {
+      const { operation } = volume
+      if (operation?.facts === undefined) return []
+      const facts = { ...operation.facts, ...add(volume, operation.facts) }
+      const object = { ...volume, operation: { ...operation, facts } }
+      return { kind: 'update', table: 'volumes', object }
+    })
+  // Data that has survived is as new as the services. Data that is still missing comes later, and is judged then.
+  const made = used
+    .filter((each) => findRestored(each) ?? !each.isRestoreDue)
+    .map(findRestored)
+    .filter((facts) => !facts?.isEmpty)
+  const isAlike = new Set(made.map((facts) => facts?.stack?.code)).size === 1
+  const revision = isAlike ? findRevisionOf(view, stack, made[0]?.stack) : undefined
+  const changes = revision === undefined ? '' : rollBack(round, stack, revision)
+  if (typeof changes !== 'string')
+    return [...changes, ...note(() => ({ returnedRevision: revision ?? 0 }))]
+  const obstacle = changes && `, and cannot go back (${changes})`
+  return note((volume, facts) => ({ misfit: `${findMisfit(view, volume, facts)}${obstacle}` }))
+}
