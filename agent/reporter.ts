@@ -88,6 +88,7 @@ export class Reporter {
 }
 
 /** A checkpoint's job runs beside the volume's other job, and must not replace that one's result. */
-function keyOf({ volumeId, jobId, linkFault }: VolumeReport): string {
+function keyOf({ volumeId, jobId, linkFault, finding }: VolumeReport): string {
+  if (finding !== undefined) return `${volumeId} finding ${finding.lostCheckpointIds}`
   return `${volumeId} ${linkFault === undefined ? jobId : 'link'}`
 }

@@ -71,8 +71,12 @@ export class Volumes {
     this.#replace(emptyVolumeOrders)
   }
 
-  /** Takes in a job's progress or result. Returns the report to send, if one is due. */
+  /**
+   * Takes in a job's progress or result. Returns the report to send, if one is due. A finding comes with
+   * the id of its volume in place of a job's.
+   */
   report(jobId: string, said: JobReport, nowMs: number): VolumeReport | undefined {
+    if (said.finding) return { ...emptyVolumeReport, volumeId: jobId, finding: said.finding }
     if (said.linkFault !== undefined) return this.#reportLink(jobId, said.linkFault)
     const job = [...this.#running.values()].find(({ order }) => order.jobId === jobId)
     if (job === undefined) return undefined

@@ -35,6 +35,7 @@ export class CompleteRuntime extends InstantRuntime {
   readonly volumeData: VolumeData = {
     setHomes: () => undefined,
     watchLinks: () => undefined,
+    watchFindings: () => undefined,
     shutDown: async () => undefined,
     open: async () => undefined,
     run: async ({ wantsBlockFile, sizeBytes }) => ({

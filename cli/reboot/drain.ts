@@ -53,9 +53,10 @@ export function isSettling({ tasks, volumes }: Scene, nodeId: string): boolean {
   const mirrors = volumes
     .flatMap(({ Standbys }) => Standbys)
     .filter(({ NodeID }) => NodeID === nodeId)
-  return (
-    tasks.some(isStarting) || mirrors.some(({ Mirror }) => Mirror && Mirror.State !== 'in-sync')
+  const isBehind = mirrors.some(({ Mirror }) =>
+    ['behind', 'catching-up'].includes(Mirror?.State ?? ''),
   )
+  return tasks.some(isStarting) || isBehind
 }
 
 function isStarting(task: Json): boolean {

@@ -4,6 +4,7 @@ import type { StandbyJson, VolumeStatus } from '../../rules/api/volume-status.ts
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { getNodeId, getVolume } from './calls.ts'
+import { keepHome } from './keep-home.ts'
 import { formatBound, formatSpan } from './phrases.ts'
 import { runOperation } from './wait.ts'
 
@@ -15,6 +16,8 @@ export async function promote(given: Invocation): Promise<void> {
   const homeOf = (each: VolumeStatus): string => each.Home?.NodeID ?? ''
   const group = [volume, ...others.filter((each) => homeOf(each) === homeOf(volume))]
   const nodeId = ref === undefined ? chooseNode(group) : await getNodeId(client, ref)
+  if (volume.Differs && flags.has('force') && nodeId === volume.Home?.NodeID)
+    return keepHome(given, volume)
   const bare = group.find((each) => findCopy(each, nodeId) === undefined)
   if (bare !== undefined)
     throw new SwarmError('failed-precondition', explainMissingCopy(bare, name, ref))
@@ -29,7 +32,7 @@ export async function promote(given: Invocation): Promise<void> {
   }
   for (const each of group) say(describeLoss(each, findCopy(each, nodeId)))
   const node = findCopy(volume, nodeId)?.Node ?? ''
-  const isInSync = findCopy(volume, nodeId)?.Mirror?.State === 'in-sync'
+  const isInSync = ['in-sync', 'differs'].includes(findCopy(volume, nodeId)?.Mirror?.State ?? '')
   const former = isInSync ? 'becomes the mirror' : 'keeps its copy aside'
   const warning = `The tasks will restart on ${node} without those writes. ${home} ${former}.`
   await confirmIfInteractive(world, flags, { command: 'volume promote', warning })
@@ -81,6 +84,8 @@ function explainMissingCopy(bare: VolumeStatus, name: string, ref: string | unde
 function describeLoss(volume: VolumeStatus, copy: StandbyJson | undefined): string {
   if (copy?.Mirror?.State === 'in-sync')
     return `The mirror of volume ${volume.Name} on ${copy.Node} lacks only writes that were not synced.`
+  if (copy?.Mirror?.State === 'differs')
+    return `The mirror of volume ${volume.Name} on ${copy.Node} has each synced write. Where the two copies differ, its blocks replace those of the home.`
   const age = formatSpan(copy?.Age ?? 0)
   const home = volume.Home?.Node ?? ''
   const more = copy?.IsFinal ? '' : `, and all that ${home} may write from now on`

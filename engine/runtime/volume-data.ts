@@ -6,6 +6,7 @@ import type { CheckpointReader } from '../../proto/gen/checkpoints.ts'
 import type {
   LinkFault,
   MirrorOrder,
+  VolumeFinding,
   VolumeHome,
   VolumeOrder,
   VolumeReport,
@@ -23,6 +24,7 @@ export type JobOptions = {
 }
 
 export type LinkReporter = (linkId: string, fault: LinkFault) => void
+export type FindingReporter = (volumeId: string, finding: VolumeFinding) => void
 
 export interface VolumeData {
   /**
@@ -36,6 +38,8 @@ export interface VolumeData {
   ): void
   /** The node calls `report` about once a second for as long as it has something to say. */
   watchLinks(report: LinkReporter): void
+  /** The node calls `report` as soon as it has deleted a checkpoint by itself, or has found damage. */
+  watchFindings(report: FindingReporter): void
   /** Syncs and unmounts the mirrored volumes, because the host shuts down and its network will end. */
   shutDown(): Promise<void>
   /**

@@ -47,6 +47,7 @@ import {
 import { ABSENCES, toDownNode } from '../model/absence.ts'
 import { withCheckpointReport } from '../model/checkpoints/orders.ts'
 import { isHeldBack, isTooOld, newTooOldError } from '../model/cluster-version.ts'
+import { withFinding } from '../model/damage/findings.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
@@ -192,8 +193,10 @@ function storeVolumeReports(
   const changed = new Map<string, SwarmVolume>()
   for (const said of volumeReports.slice(0, STATUS_UPDATES_MAX)) {
     const volume = changed.get(said.volumeId) ?? view.volumes.get(said.volumeId)
-    if (volume !== undefined && said.linkFault !== undefined) {
-      const next = withLinkReport(volume, nodeId, said)
+    if (volume !== undefined && (said.finding ?? said.linkFault) !== undefined) {
+      const next = said.finding
+        ? withFinding(volume, nodeId, said.finding)
+        : withLinkReport(volume, nodeId, said)
       if (!isEqual(next, volume)) changed.set(volume.id, next)
       continue
     }

@@ -9,6 +9,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { emptyMirrorLink } from '../../proto/gen/volumes.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
+import { describeDifference, hasDifference } from '../model/damage/difference.ts'
 import { getFenceMs, getStopGraceMs, isFenced } from '../model/disconnect.ts'
 import { nameOfNode } from '../model/node.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
@@ -71,15 +72,18 @@ export const failOverToMirror: Step = (round, volume) => {
   if (!isDue) return {}
   const group = listHomeGroup(view, volume)
   if (group.some(isInDoubt)) return { nextMs: now + RECHECK_MS }
-  const plan = findBusy(group) ?? planTakeover(view, volume, mirror.nodeId)
+  const home = view.nodes.get(volume.nodeId)
+  const isShutDown = hasReason(home?.status, 'shut-down')
+  // A home that was shut down comes back, and its copy may be the only good one.
+  const differing = isShutDown ? group.find(hasDifference) : undefined
+  const plan =
+    findBusy(group) ??
+    (differing && describeDifference(view, differing)) ??
+    planTakeover(view, volume, mirror.nodeId)
   if (typeof plan === 'string')
     return { hindrance: `it does not fail over, because ${plan}`, nextMs: now + SECOND_MS }
-  const home = view.nodes.get(volume.nodeId)
   const graceMs = Math.max(0, ...listUnended(view, group).map(({ spec }) => getStopGraceMs(spec)))
-  const quietMs =
-    home !== undefined && hasReason(home.status, 'shut-down')
-      ? home.stateSinceMs + graceMs + LAST_WRITES_MS
-      : 0
+  const quietMs = home && isShutDown ? home.stateSinceMs + graceMs + LAST_WRITES_MS : 0
   const atMs = Math.max(quietMs, failedMs + RECHECK_MS)
   return now < atMs ? { nextMs: atMs } : { volumes: beginPromotion(round, plan, 'lost-home') }
 }

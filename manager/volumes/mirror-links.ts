@@ -8,6 +8,7 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { emptyMirrorLink } from '../../proto/gen/volumes.ts'
 import { wantsMirror } from '../../rules/volume-settings.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import { isHomeChosen } from '../model/damage/difference.ts'
 import { isInDoubt, isSetBack, listsAllCopies } from '../model/volumes/copies.ts'
 import { isClosed, isNodeLost, isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import {
@@ -33,6 +34,16 @@ export const distrustLink: Step = (round, volume) => {
   return { volumes: [withoutLink(withLink(volume, { isComplete: false }), round)] }
 }
 
+/** Once the good copy is the home, the next link compares all blocks, and so replaces the bad ones. */
+export const settleDifference: Step = (_round, volume) => {
+  const { mirror } = volume
+  if (mirror?.comparesAll && mirror.link?.isComplete)
+    return { volumes: [{ ...volume, mirror: { ...mirror, comparesAll: false } }] }
+  if (!isHomeChosen(volume) || mirror?.link !== undefined) return {}
+  const next = mirror && { ...mirror, comparesAll: true }
+  return { volumes: [{ ...volume, difference: undefined, mirror: next }] }
+}
+
 export const endLink: Step = (round, volume) => {
   const { view } = round
   const { mirror, operation, jobs, settings } = volume
@@ -44,6 +55,7 @@ export const endLink: Step = (round, volume) => {
     isNodeLost(view, mirror.nodeId) ||
     isShuttingDown(view, mirror.nodeId) ||
     isMissing(round, volume) ||
+    isHomeChosen(volume) ||
     findReplacementMirror(round, volume) !== undefined
   // Both hosts may have lost power. So only a word from the home ends a complete link.
   const isOver = isComplete

@@ -32,8 +32,8 @@ function describeSides(swarm: VolumeSwarm, name = 'data'): string {
   return `${nodeId} ${mirror?.nodeId} ${mirror?.link ? (mirror.link.isComplete ? 'complete' : 'catching up') : 'alone'}`
 }
 
-function report(swarm: VolumeSwarm, nodeId: string, linkFault: LinkFault): void {
-  const { id: volumeId, mirror } = swarm.volume()
+function report(swarm: VolumeSwarm, nodeId: string, linkFault: LinkFault, name = 'data'): void {
+  const { id: volumeId, mirror } = swarm.volume(name)
   swarm.finish(
     nodeId,
     { ...emptyVolumeOrder, volumeId, jobId: mirror?.link?.id ?? '' },
@@ -100,6 +100,41 @@ test('a mirror that stays away is replaced after five minutes', () => {
   swarm.pass(2 * MINUTE_MS)
 
   expect([describeSides(swarm), swarm.volume().standbys.length]).toEqual(['n1 n3 complete', 1])
+})
+
+test('the mirrors on a drained node move by themselves, one after the other', () => {
+  const swarm = newSwarm()
+  swarm.setAvailability('n3', 'pause')
+  swarm.create('other', { settings, mounts: ['other'] })
+  if (swarm.volume('other').nodeId !== 'n1') swarm.move('n1', 'other')
+  swarm.setAvailability('n3', 'active')
+  swarm.pass(MINUTE_MS)
+  const passAndObey = (ms: number): readonly string[] => {
+    swarm.pass(ms)
+    for (const { name, link } of swarm.orders('n1').homes)
+      if (link?.isEnding) report(swarm, 'n1', 'broken', name)
+    return ['data', 'other'].map((name) => describeSides(swarm, name)).sort()
+  }
+
+  swarm.setAvailability('n2', 'drain')
+  swarm.held.add('copy')
+  expect(passAndObey(4 * MINUTE_MS)).toEqual(['n1 n2 complete', 'n1 n2 complete'])
+  expect(passAndObey(2 * MINUTE_MS)).toEqual(['n1 n2 complete', 'n1 n3 catching up'])
+  expect(passAndObey(2 * MINUTE_MS)).toEqual(['n1 n2 complete', 'n1 n3 catching up'])
+  swarm.release()
+
+  expect(passAndObey(MINUTE_MS)).toEqual(['n1 n3 complete', 'n1 n3 complete'])
+})
+
+test('a complete mirror on a drained node is not given up for a node without room', () => {
+  const swarm = newSwarm()
+  swarm.put(volumeNode('n3', { mirrors: true, roomBytes: 1 }))
+  swarm.set({ ...settings, sizeBytes: 2 ** 30 })
+
+  swarm.setAvailability('n2', 'drain')
+  swarm.pass(10 * MINUTE_MS)
+
+  expect(swarm.volume().mirror?.link).toMatchObject({ isComplete: true, isEnding: false })
 })
 
 test('a former side that was away stays if the home and its new mirror are lost meanwhile', () => {

@@ -9,6 +9,8 @@ import type { Node } from '../../proto/gen/objects.ts'
 import type { KeptCopy, Standby, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { emptyStandby, emptyVolumeMirror } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT, wantsMirror } from '../../rules/volume-settings.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import { hasDifference } from '../model/damage/difference.ts'
 import { isNodeReady } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import {
@@ -22,6 +24,7 @@ import {
   isHomeLost,
   isNodeLost,
   isNodeUp,
+  isShuttingDown,
   listGroup,
   listUserServices,
 } from '../model/volumes/homes.ts'
@@ -94,17 +97,20 @@ export function findReplacementMirror(
   )
   if (present && isAllowed(view, volume, present) && now < unfitSinceMs + UNFIT_MAX_MS)
     return undefined
+  // The mirror on a drained node still has every write. It is given up only for one that can do more.
+  const isPicky = present !== undefined && group.every((each) => isWorking(view, each, present))
+  if (isPicky && !mayLeave(view, group, present)) return undefined
+  const isCandidate = (node: Node): boolean =>
+    node.id !== present?.id &&
+    isFit(view, volume, node) &&
+    (!isPicky || isBetter(view, group, node))
   const mirrorIds = [...view.volumes.list()].map((each) => each.mirror?.nodeId)
-  const [best] = sortByRank(
-    [...view.nodes.list()].filter((node) => node.id !== present?.id && isFit(view, volume, node)),
-    (node) => [
-      Number(failures.some(({ nodeId }) => nodeId === node.id)),
-      Number(getRoomOf(node) < (volume.usage?.capacityBytes || getAskedBytes(volume))),
-      Number(findUnfitness(view, [volume], node) !== undefined),
-      [...view.volumes.by('home', node.id)].length +
-        mirrorIds.filter((id) => id === node.id).length,
-    ],
-  )
+  const [best] = sortByRank([...view.nodes.list()].filter(isCandidate), (node) => [
+    Number(failures.some(({ nodeId }) => nodeId === node.id)),
+    Number(!hasRoom([volume], node)),
+    Number(findUnfitness(view, [volume], node) !== undefined),
+    [...view.volumes.by('home', node.id)].length + mirrorIds.filter((id) => id === node.id).length,
+  ])
   return best
 }
 
@@ -171,6 +177,39 @@ function withListedCopy(view: View, volume: SwarmVolume, standby: Standby): Stan
     volume.operation?.nodeId === nodeId ||
     volume.copies.some((copy) => copy.nodeId === nodeId && copy.reason === 'unfinished')
   return mayBeHidden ? standby : { ...standby, snapshot: '' }
+}
+
+function isWorking(view: View, volume: SwarmVolume, node: Node): boolean {
+  return (
+    isNodeUp(view, node.id) &&
+    node.description?.diskFull !== true &&
+    isAllowed(view, volume, node) &&
+    !findLinkFailure(volume)
+  )
+}
+
+function isBetter(view: View, group: readonly SwarmVolume[], node: Node): boolean {
+  return findUnfitness(view, group, node) === undefined && hasRoom(group, node)
+}
+
+/** The mirrors of a node leave one after the other, so that each has only one copy for a short time. */
+function mayLeave(view: View, group: readonly SwarmVolume[], { id }: Node): boolean {
+  const isNeeded = (volume: SwarmVolume): boolean =>
+    hasDifference(volume) || isRewinding(volume) || isShuttingDown(view, volume.nodeId)
+  const isLeaving = (other: SwarmVolume): boolean => {
+    const { nodeId = '', link } = other.mirror ?? {}
+    const isOutside = group.every((each) => each.id !== other.id)
+    if (!isOutside || !isNodeUp(view, other.nodeId) || !isNodeUp(view, nodeId)) return false
+    if (nodeId === id) return link?.isEnding === true
+    const hasLeft = other.standbys.some((each) => each.nodeId === id)
+    return hasLeft && !hasCompleteMirror(other) && !findLinkFailure(other)
+  }
+  return !group.some(isNeeded) && ![...view.volumes.list()].some(isLeaving)
+}
+
+function hasRoom(volumes: readonly SwarmVolume[], node: Node): boolean {
+  const sizes = volumes.map((each) => each.usage?.capacityBytes || getAskedBytes(each))
+  return getRoomOf(node) >= sizes.reduce((sum, bytes) => sum + bytes, 0)
 }
 
 function isFit(view: View, volume: SwarmVolume, node: Node): boolean {

@@ -7,6 +7,7 @@ import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
+import { describeDifference, hasDifference } from '../model/damage/difference.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import {
@@ -99,8 +100,10 @@ export function planMove(
 ): MovePlan | string {
   const volumes = listMoved(group, target)
   const isArriving = volumes.some(({ nodeId }) => nodeId !== target.id)
+  const differing = volumes.find(hasDifference)
   const obstacle =
     volumes.map((each) => findSourceObstacle(view, each)).find(Boolean) ??
+    (differing && describeDifference(view, differing)) ??
     (isArriving ? findUnfitness(view, group, target) : undefined) ??
     findCopyObstacle(view, volumes, target) ??
     findUnkeptCopy(volumes, target)

@@ -26,6 +26,7 @@ import { type CodedError, hasReason, newError } from '../../rules/reasons/codes.
 import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
 import { awaitsPairing } from '../model/backups/pairing.ts'
 import { isBetweenJobs } from '../model/backups/sets.ts'
+import { describeDifference, hasDifference } from '../model/damage/difference.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
@@ -186,6 +187,7 @@ function findError(view: View, member: Member): string | undefined {
   const { nodeId, operation } = member
   const { kind, cause, error } = operation
   if (error !== '') return error
+  if (kind === 'move' && hasDifference(member)) return describeDifference(view, member)
   if (
     operation.usesMirror &&
     !hasCompleteMirror(member, operation.nodeId) &&
@@ -298,7 +300,9 @@ function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperatio
       ? withSwappedLink(round, next, volume.epoch, operation.nextLinkId)
       : next
   }
-  return KINDS[kind].succeed(round, volume, operation)
+  // The new data has none of the blocks that were in doubt.
+  const difference = kind === 'promote' ? volume.difference : undefined
+  return KINDS[kind].succeed(round, { ...volume, difference }, operation)
 }
 
 function fail(moment: Moment, member: Member, cause: CodedError): SwarmVolume {

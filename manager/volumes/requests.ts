@@ -34,6 +34,7 @@ import { findPointById } from '../model/checkpoints/points.ts'
 import { planCheckpointRestore } from '../model/checkpoints/restore-plan.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
 import { stateOf, withState } from '../model/checkpoints/sets.ts'
+import { withGoodCopy } from '../model/damage/difference.ts'
 import { getNode, nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -207,6 +208,8 @@ function move(moment: Moment, volume: SwarmVolume, target: Node): readonly Swarm
 function promote(moment: Moment, volume: SwarmVolume, request: VolumePromote): Handled {
   const { view } = moment
   const asked = request.nodeId === '' ? undefined : getNode(view, request.nodeId)
+  if (volume.difference && request.force && asked?.id === volume.nodeId)
+    return store(view, [withGoodCopy(volume, asked.id)])
   const group = listHomeGroup(view, volume)
   const plan = findBusy(group) ?? planPromotion(view, group, { nodeId: asked?.id })
   if (typeof plan === 'string')
@@ -219,7 +222,10 @@ function promote(moment: Moment, volume: SwarmVolume, request: VolumePromote): H
     ...(isFenced ? [] : warnOfWriters(view, volume)),
     ...(mixed === undefined ? [] : [mixed]),
   ]
-  return store(view, beginPromotion(moment, plan, 'request'), warnings)
+  const begun = beginPromotion(moment, plan, 'request').map((each) =>
+    request.force && each.id === volume.id ? withGoodCopy(each, plan.target.id) : each,
+  )
+  return store(view, begun, warnings)
 }
 
 function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handled {

@@ -14,7 +14,7 @@ import { findCopies } from './found-copies.ts'
 import { growIfDue } from './growth.ts'
 import { handOver } from './handover.ts'
 import { issueJobs, reserveForPrune, takeReports } from './jobs.ts'
-import { beginLink, distrustLink, endLink } from './mirror-links.ts'
+import { beginLink, distrustLink, endLink, settleDifference } from './mirror-links.ts'
 import { chooseMirror, settleMirrors } from './mirrors.ts'
 import { balance, moveIfDue } from './moves.ts'
 import { advanceOperation } from './operations.ts'
@@ -46,6 +46,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [findCopies, NAMED],
   [takeReports, ALL],
   [takeMoments, KNOWN],
+  [settleDifference, KNOWN],
   // What has begun ends before anything else begins.
   [advanceBackup, ['operating']],
   [advanceOperation, ['operating', 'searching']],

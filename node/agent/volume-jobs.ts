@@ -29,6 +29,7 @@ export class VolumeJobs {
   constructor(options: VolumeJobsOptions) {
     this.#options = options
     options.data?.watchLinks((linkId, linkFault) => options.report(linkId, { linkFault }))
+    options.data?.watchFindings((volumeId, finding) => options.report(volumeId, { finding }))
   }
 
   apply(effect: VolumeEffect): void {

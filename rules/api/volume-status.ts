@@ -110,7 +110,7 @@ const StandbyJson = object(PLACE, {
   IsFinal: about(flag, 'whether a fence keeps the loss from growing'),
   Mirror: about(
     object({
-      State: choice('in-sync', 'catching-up', 'behind'),
+      State: choice('in-sync', 'catching-up', 'behind', 'differs'),
       Text: about(text, 'the state in words, with the progress'),
       CopiedBytes: about(integer, 'what a mirror that is in sync has copied to catch up'),
     }),
@@ -229,6 +229,7 @@ export const VolumeStatus = object(
       }),
       'the request of the last import that succeeded',
     ),
+    Differs: about(flag, 'whether the home and its mirror have differed, and a user must choose'),
     Hindrance: about(text, 'why something that is due cannot begin'),
   },
 )

@@ -2,8 +2,14 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect } from 'vitest'
-import { emptyMirrorLink, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
-import { type CopyPlan, type NodeSetup, sh, VolumeNode } from './volume-nodes.ts'
+import {
+  emptyMirrorLink,
+  emptyMirrorOrder,
+  emptyVolumeClaim,
+  type MirrorOrder,
+  type VolumeSource,
+} from '../../proto/gen/volumes.ts'
+import { type CopyPlan, NAME, type NodeSetup, sh, VolumeNode } from './volume-nodes.ts'
 
 export type Pair = { readonly a: VolumeNode; readonly b: VolumeNode; readonly faults: string[] }
 
@@ -40,6 +46,19 @@ export async function newPair(setup?: NodeSetup): Promise<Pair> {
   await write(a, 'old', 20)
   await link(a, b, 'first')
   return { a, b, faults }
+}
+
+/** Gives the home its orders for a complete link, and returns what the mirror's need. */
+export function letRead(
+  home: VolumeNode,
+  mirror: VolumeNode,
+): { readonly source: VolumeSource; readonly order: MirrorOrder } {
+  home.setHome({ readers: [{ jobId: 'first', nodeId: mirror.id, isFinal: false, momentId: '' }] })
+  const source = { nodeId: home.id, addr: '', epoch: 1, hasSnapshots: false }
+  return {
+    source,
+    order: { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: home.home.link },
+  }
 }
 
 export function killStorage({ directory }: VolumeNode, role: string): void {

@@ -2,60 +2,18 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { expect, onTestFinished, test } from 'vitest'
-import type { JobOptions } from '../../engine/runtime/volume-data.ts'
 import { readSpace } from '../../engine/volumes/commands.ts'
 import { MIB } from '../../lib/amount.ts'
-import { defined } from '../../lib/assert.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
-import {
-  type CheckpointOrder,
-  type CheckpointResult,
-  emptyCheckpointOrder,
-} from '../../proto/gen/checkpoints.ts'
+import { emptyCheckpointOrder } from '../../proto/gen/checkpoints.ts'
 import { emptyBackupAccess, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
+import { fetch, order, rewind, take } from './checkpoint-steps.ts'
 import { expectEqualFiles, killStorage, newPair, takeOver, write } from './mirror-pair.ts'
 import { NAME, sh, VolumeNode } from './volume-nodes.ts'
 
 const SLOW = { timeout: 30_000, interval: 50 }
 const [FIRST, SECOND, THIRD] = ['000000001aaa', '000000002aaa', '000000003aaa']
 const SUMS = 'find . -type f | sort | xargs sha1sum'
-
-async function order(
-  node: VolumeNode,
-  checkpoint: Partial<CheckpointOrder>,
-  options: Partial<JobOptions> = {},
-): Promise<CheckpointResult> {
-  const { epoch } = node.home
-  const whole = { ...emptyCheckpointOrder, ...checkpoint }
-  const { checkpoints } = await node.run({ kind: 'checkpoint', epoch, checkpoint: whole }, options)
-  return defined(checkpoints, 'the job has a result')
-}
-
-/** `meanwhile` runs after the instant, before the checkpoint is stored. */
-async function take(
-  node: VolumeNode,
-  checkpointId: string,
-  meanwhile?: () => Promise<unknown>,
-): Promise<CheckpointResult> {
-  for (const step of ['prepare', 'hold'] as const) {
-    const result = await order(node, { step, checkpointId, isAlone: true })
-    if (result.error !== '') return result
-  }
-  await meanwhile?.()
-  return order(node, { step: 'save', checkpointId, isAlone: true })
-}
-
-async function fetch(to: VolumeNode, from: VolumeNode, checkpointId: string) {
-  from.data.setHomes([from.home], [], [{ volumeId: 'v1', jobId: 'fetch', nodeId: to.id }])
-  to.source = from.data.serve(to.id)
-  const checkpoint = { ...emptyCheckpointOrder, step: 'fetch', checkpointId } as const
-  const source = { nodeId: from.id, addr: '', epoch: 0, hasSnapshots: false }
-  return (await to.run({ kind: 'checkpoint', jobId: 'fetch', source, checkpoint })).checkpoints
-}
-
-function rewind(node: VolumeNode, checkpointId: string, options?: Partial<JobOptions>) {
-  return order(node, { step: 'rewind', checkpointId }, options)
-}
 
 /** Returns the checksums of the files in a copy of the checkpoint. */
 async function readCopy(node: VolumeNode, snapshot: string): Promise<string> {
@@ -171,7 +129,6 @@ test('a volume that a container uses does not go back', async () => {
 test('a damaged checkpoint is found before any write, and is given up', async () => {
   const { a } = await newPair()
   await take(a, FIRST)
-  a.sh('dd if=/dev/urandom of=old bs=1M count=20 conv=notrunc,fsync')
   sh(a.directory, 'dd if=/dev/urandom of=checkpoints/v1/chunks bs=1M seek=10 count=1 conv=notrunc')
 
   const result = await order(a, { step: 'verify', checkpointId: FIRST })
@@ -198,7 +155,7 @@ test('a checkpoint is made during a backup, and neither disturbs the other', asy
   expect((await readCopy(a, FIRST)).match(/\w+$/gm)).toEqual(['between', 'old'])
 })
 
-test('the oldest checkpoints give way to other files, and a deleted one frees its room', async () => {
+test('the oldest regular checkpoint gives way to other files and is reported, and a deleted one frees its room', async () => {
   const a = new VolumeNode('a', { disk: 'ext4', reserveBytes: 200 * MIB })
   await a.run({ kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsBlockFile: true })
   await a.open(1)
@@ -207,16 +164,18 @@ test('the oldest checkpoints give way to other files, and a deleted one frees it
     await take(a, id)
   }
   const sums = a.sh(SUMS)
+  const lost: string[] = []
+  a.data.watchFindings((_id, { lostCheckpointIds }) => lost.push(...lostCheckpointIds))
+  await order(a, { step: 'tidy', keptIds: [FIRST] })
   onTestFinished(() => void sh(a.directory, 'rm -f filler'))
 
   const { freeBytes } = await readSpace(a.directory)
   sh(a.directory, `fallocate -l ${freeBytes - 185 * MIB} filler`)
 
-  const listHeld = async () => (await order(a, { step: 'tidy' })).held.map(({ id }) => id)
-  await expect.poll(listHeld, SLOW).toEqual([SECOND, THIRD])
+  await expect.poll(() => lost, SLOW).toEqual([SECOND])
   sh(a.directory, 'rm filler')
   expect(await readCopy(a, THIRD)).toBe(sums)
-  await order(a, { step: 'tidy', dropIds: [SECOND, THIRD] })
+  await order(a, { step: 'tidy', dropIds: [FIRST, THIRD] })
   expect(a.list('checkpoints/*')).toEqual([])
 })
 

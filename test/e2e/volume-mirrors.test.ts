@@ -7,15 +7,18 @@ import { readDigest } from '../../engine/volumes/backup/unchanged.ts'
 import { knock } from '../../engine/volumes/blocks/knock.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
-import {
-  emptyBackupAccess,
-  emptyMirrorLink,
-  emptyMirrorOrder,
-  emptyVolumeClaim,
-} from '../../proto/gen/volumes.ts'
+import { emptyBackupAccess, emptyMirrorLink, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
 import { listMirrorRange } from '../../rules/data/mirror.ts'
 import { newLocalPrograms } from '../local-programs.ts'
-import { expectEqualFiles, killStorage, link, newPair, takeOver, write } from './mirror-pair.ts'
+import {
+  expectEqualFiles,
+  killStorage,
+  letRead,
+  link,
+  newPair,
+  takeOver,
+  write,
+} from './mirror-pair.ts'
 import type { CopyPlan } from './volume-nodes.ts'
 import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
@@ -63,16 +66,6 @@ async function swap(from: VolumeNode, to: VolumeNode, meanwhile?: () => void): P
   const link = { ...emptyMirrorLink, id: 'swap', isComplete: true }
   to.home = { ...to.home, link, mirrorHost: '127.0.0.1', isOpen: true }
   await to.open(2)
-}
-
-/** Gives the home its orders for a complete link, and returns what the mirror's need. */
-function letRead(home: VolumeNode, mirror: VolumeNode) {
-  home.setHome({ readers: [{ jobId: 'first', nodeId: mirror.id, isFinal: false, momentId: '' }] })
-  const source = { nodeId: home.id, addr: '', epoch: 1, hasSnapshots: false }
-  return {
-    source,
-    order: { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: home.home.link },
-  }
 }
 
 function readPoint(home: VolumeNode): string {
@@ -516,40 +509,6 @@ test('a mirror whose disk cannot hold its repairs too catches up at the second a
 
   await takeOver(b, 'third')
   expect(b.sh('sha1sum *')).toBe(a.sh('sha1sum *'))
-})
-
-test('a scrub under writes reports only a block that has rotted, and keeps both versions', async () => {
-  const { a, b, faults } = await newPair()
-  const { source, order } = letRead(a, b)
-  b.data.setHomes([], [{ ...order, scrub: source }])
-  const scrub = async (): Promise<readonly string[]> => {
-    await b.data.scrub()
-    sh(b.directory, 'touch -d "8 days ago" scrubs/db/last')
-    let isOver = false
-    const writing = (async () => {
-      while (!isOver) await write(a, 'busy', 3)
-    })()
-    await b.data.scrub().finally(() => {
-      isOver = true
-    })
-    await writing
-    return b.data.listWarnings()
-  }
-
-  expect(await scrub()).toEqual([])
-  sh(b.directory, ROT)
-  expect(await scrub()).toEqual([expect.stringContaining('differ in blocks that nobody')])
-  expect([b.list('scrubs/db/damage/*'), faults]).toEqual([
-    ['home', 'mirror'].map((side) => `scrubs/db/damage/${250 * MIB}.${side}`),
-    [],
-  ])
-
-  sh(b.directory, 'rm -r scrubs/db/damage')
-  await b.data.scrub()
-  a.setHome({ link: undefined })
-  await link(a, b, 'second')
-  await b.copy(a, { epoch: 2, linkId: 'second' })
-  expectEqualFiles(a, b)
 })
 
 test('a dead storage daemon keeps no other volume from getting snapshots', async () => {

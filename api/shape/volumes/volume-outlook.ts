@@ -75,6 +75,8 @@ function findOtherAnswer(
   if (anyNode === undefined)
     return ['unknown', 'unknown', 'unknown, because you may not read nodes']
   if (isInDoubt(volume)) return ['unknown', 'unknown', 'unknown until the newest copy is found']
+  if (volume.difference !== undefined)
+    return ['unknown', 'unknown', 'unknown, because one of its two copies is damaged']
   const isSpread = id === '' || (users.length === 0 && otherServiceIds.length > 0)
   if (nodeId !== '' && !isSpread) return undefined
   const held = [...view.nodes.list()].flatMap((node) => findNodeVolume(node, name) ?? [])

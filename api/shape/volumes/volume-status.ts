@@ -139,6 +139,7 @@ export function describeVolume(
       IsInProblems: problems.some(({ Message }) => Message.includes(failure.error)) || undefined,
     })),
     Backups: backupsToJson(volume, wallMs),
+    Differs: volume.difference && true,
     Hindrance: volume.hindrance || undefined,
     Problems: problems,
   }
@@ -239,9 +240,11 @@ function standbyToJson(
   }
 }
 
-function mirrorToJson({ mirror, jobs }: SwarmVolume): StandbyJson['Mirror'] {
+function mirrorToJson({ mirror, jobs, difference }: SwarmVolume): StandbyJson['Mirror'] {
   const link = mirror?.link
   if (link === undefined) return { State: 'behind', Text: 'behind', CopiedBytes: 0 }
+  if (link.isComplete && difference)
+    return { State: 'differs', Text: 'has damaged blocks, or the home has', CopiedBytes: 0 }
   if (link.isComplete) return { State: 'in-sync', Text: 'in sync', CopiedBytes: link.copiedBytes }
   const { bytes = 0, totalBytes = 0 } = jobs.find(({ id }) => id === link.id)?.report ?? {}
   const percent = totalBytes && Math.floor((100 * bytes) / totalBytes)

@@ -14,11 +14,22 @@ import type { Extent } from './bitmap-reader.ts'
 import { DirectFile } from './direct-file.ts'
 import type { Repairs } from './repairs.ts'
 
-const BLOCK_BYTES = 65_536
+export const BLOCK_BYTES = 65_536
+/** A scrub saves and repairs at most this many blocks. */
+export const DAMAGED_BLOCKS_MAX = 1_024
 const BATCH_BYTES = 128 * BLOCK_BYTES
 const HASH_BYTES = 32
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
 const PART_BYTES_MAX = MIB
+
+/** A block of the home that differs from the mirror's. */
+export type Block = {
+  readonly offset: number
+  readonly data: Buffer
+  readonly mirrorHash: Uint8Array
+  /** The home's own version, if `data` leaves the mirror some of its sectors. */
+  readonly doubtful?: Buffer
+}
 
 export type Home = {
   readonly ask: (hashes: Uint8Array) => void
@@ -29,13 +40,13 @@ export type Home = {
 
 /**
  * The home's side. It rests after each batch with data, so that the database keeps half of its disk.
- * A scrub passes `listExcused`, which names the parts that may differ.
+ * `review` gets the blocks of a batch that differ, and returns what is to be sent.
  */
 export async function* sendDifferences(
   path: string,
   input: AsyncIterator<VolumeRead>,
   signal: AbortSignal,
-  listExcused?: () => Promise<readonly Extent[]>,
+  review: (blocks: readonly Block[]) => Promise<readonly Block[]>,
 ): AsyncGenerator<VolumePart, void> {
   await using file = await DirectFile.open(path, 'read')
   for (let offset = 0; offset < file.size; offset += BATCH_BYTES) {
@@ -46,14 +57,18 @@ export async function* sendDifferences(
     signal.throwIfAborted()
     if (next.done === true || next.value.data.length !== hashes.length)
       throw refusal('the mirror has stopped catching up', 'aborted')
-    const theirs = next.value.data
-    const excused = (hashes.equals(theirs) ? undefined : await listExcused?.()) ?? []
+    const blocks: Block[] = []
     for (let block = 0; block * BLOCK_BYTES < data.length; block++) {
-      const isSame =
-        Buffer.compare(slice(hashes, block, HASH_BYTES), slice(theirs, block, HASH_BYTES)) === 0
-      const at = offset + block * BLOCK_BYTES
-      if (isSame || excused.some(({ start, end }) => start < at + BLOCK_BYTES && at < end)) continue
-      yield { ...emptyVolumePart, block, data: Buffer.from(slice(data, block, BLOCK_BYTES)) }
+      const mirrorHash = slice(next.value.data, block, HASH_BYTES)
+      if (Buffer.compare(slice(hashes, block, HASH_BYTES), mirrorHash) === 0) continue
+      const own = Buffer.from(slice(data, block, BLOCK_BYTES))
+      blocks.push({ offset: offset + block * BLOCK_BYTES, data: own, mirrorHash })
+    }
+    for (const { offset: at, data: own, doubtful } of blocks.length > 0
+      ? await review(blocks)
+      : []) {
+      if (doubtful) yield { ...emptyVolumePart, isDoubtful: true, offset: at, data: doubtful }
+      yield { ...emptyVolumePart, block: (at - offset) / BLOCK_BYTES, data: own }
     }
     yield emptyVolumePart
     if (hashes.some(Boolean)) await delay(performance.now() - beganMs, undefined, { signal })
@@ -143,7 +158,7 @@ async function hashAtMirror(file: DirectFile, offset: number, length: number): P
 }
 
 /** A block of zeros has a hash of zeros. */
-function hashBlocks(data: Uint8Array): Buffer {
+export function hashBlocks(data: Uint8Array): Buffer {
   const hashes = Buffer.alloc((data.length / BLOCK_BYTES) * HASH_BYTES)
   for (let block = 0; block * BLOCK_BYTES < data.length; block++) {
     const bytes = slice(data, block, BLOCK_BYTES)

@@ -36,6 +36,8 @@ export type CaptureOptions = {
   readonly id: string
   /** Whether stopped tasks wait for this checkpoint. */
   readonly isUrgent: boolean
+  /** Whether it is one of those that give way last. */
+  readonly isKept: boolean
 }
 
 /** The checkpoint on which the next one builds, and the chunks that may have changed since. */
@@ -94,7 +96,7 @@ export class Capture {
 
   /** Reads the file itself, which is fast, and then takes from the instant what was overwritten meanwhile. */
   async save(options: JobOptions): Promise<void> {
-    const { programs, file, id, history, isUrgent } = this.#options
+    const { programs, file, id, history, isUrgent, isKept } = this.#options
     const mount = this.#mount
     const count = this.#sizeBytes / CHUNK_BYTES
     using room = watchRoom(file.folder, refusal("the node's disk is full", 'resource-exhausted'))
@@ -104,7 +106,7 @@ export class Capture {
     await using writer = await history.write({ id, sizeBytes: this.#sizeBytes }, base.image)
     await using direct = await DirectFile.open(file.path, 'read')
     const isWanted = base.isChanged ?? (() => true)
-    const need = isUrgent ? 'urgent' : base.image ? 'next' : 'first'
+    const need = isUrgent ? 'urgent' : base.image ? (isKept ? 'kept' : 'next') : 'first'
     const compared = base.isChanged ? undefined : base
     const pass = { ...options, signal, writer, need } as const
     await this.#store({ ...pass, read: toReader(direct), isWanted, compared })
@@ -168,12 +170,19 @@ export class Capture {
 
 /** The caller must close the image. */
 export async function openBase(history: History, mount: BlockMount, count: number): Promise<Base> {
-  const held = (await history.list()).map(({ id }) => id)
-  const tracked = (await mount.changes.listCheckpoints()).filter((id) => held.includes(id))
-  const id = tracked.toSorted().at(-1)
-  const image = await history.open(id ?? held.at(-1) ?? '')
+  const id = await findTracked(history, mount)
+  const image = await history.open(id ?? (await history.list()).at(-1)?.id ?? '')
   const changes = image && id && (await mount.listWritesSince(id).catch(() => undefined))
   return { image, isChanged: changes ? toMarks(changes, count) : undefined }
+}
+
+/** Returns the newest checkpoint since which all writes are known. */
+export async function findTracked(
+  history: History,
+  mount: BlockMount,
+): Promise<string | undefined> {
+  const tracked = await mount.changes.listCheckpoints()
+  return (await history.list()).findLast(({ id }) => tracked.includes(id))?.id
 }
 
 export function toReader(file: DirectFile): ReadChunks {

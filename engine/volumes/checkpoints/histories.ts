@@ -7,7 +7,9 @@ import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { addExpendableFiles } from '../../runtime/expendable-files.ts'
 import type { Programs } from '../../runtime/programs.ts'
+import type { FindingReporter } from '../../runtime/volume-data.ts'
 import { listEntries, readSpace } from '../commands.ts'
+import { planEviction, type Reach } from './eviction.ts'
 import { History } from './history.ts'
 
 export type HistoriesOptions = {
@@ -15,16 +17,18 @@ export type HistoriesOptions = {
   /** The folder of the node's volumes. */
   readonly directory: string
   readonly log: Log
+  readonly reportFinding: FindingReporter
   /** The room that checkpoints leave free. By default, the size of the disk decides. */
   readonly reserveBytes?: number
 }
 
 /**
  * - `first` takes only free room: a copy that may not fit must not cost the other volumes theirs.
- * - `next` deletes older checkpoints.
- * - `urgent` is for a rewind, and may also use most of the reserve.
+ * - `next` deletes older regular checkpoints.
+ * - `kept` is for one that gives way last, and also deletes older ones of that kind.
+ * - `urgent` is like `kept`, but is for a rewind, and may also use most of the reserve.
  */
-export type Need = 'first' | 'next' | 'urgent'
+export type Need = 'first' | 'next' | 'kept' | 'urgent'
 
 const RESERVE_RATIO = 0.15
 const RESERVE_BYTES_MAX = 10_240 * MIB
@@ -48,18 +52,17 @@ export class Histories {
       get bytes() {
         return self.#bytes
       },
-      // Giving up the checkpoints is no use to a file that would not fit even then.
-      trim: async (wanted) => {
-        const { freeBytes } = await readSpace(options.directory)
-        if (freeBytes + this.#bytes >= wanted) await this.#evict(wanted, 'all')
-      },
+      trim: (wanted) => this.#evict(wanted, 'all'),
     })
   }
 
   of(volumeId: string): History {
+    const { programs, reportFinding } = this.#options
+    const onLost = (lostCheckpointIds: readonly string[]): void =>
+      reportFinding(volumeId, { lostCheckpointIds, copiesDiffer: false })
     return this.#known.getOrInsertComputed(
       volumeId,
-      () => new History(this.#options.programs, join(this.folder, volumeId)),
+      () => new History(programs, join(this.folder, volumeId), onLost),
     )
   }
 
@@ -73,7 +76,7 @@ export class Histories {
     const reserveBytes = await this.#readReserve()
     const wanted =
       bytes + (need === 'urgent' ? Math.min(reserveBytes, URGENT_RESERVE_BYTES) : reserveBytes)
-    if (need !== 'first') await this.#evict(wanted, 'older')
+    if (need !== 'first') await this.#evict(wanted, need === 'next' ? 'regular' : 'older')
     const { freeBytes } = await readSpace(directory)
     if (freeBytes < wanted)
       throw refusal(
@@ -100,12 +103,12 @@ export class Histories {
     this.#expendable[Symbol.dispose]()
   }
 
-  /** The newest checkpoint of a volume holds most of its room, and goes last. */
+  /** The checkpoints that matter go only if that ends a severe shortage, or doubles the free room. */
   async #check(): Promise<void> {
     try {
       const reserveBytes = await this.#readReserve()
-      await this.#evict(reserveBytes, 'older')
-      await this.#evict(reserveBytes / 2, 'all')
+      await this.#evict(reserveBytes, 'regular', () => 0)
+      await this.#evict(reserveBytes / 2, 'all', (freeBytes) => freeBytes)
     } catch (error) {
       this.#options.log.warn({ error }, 'could not delete checkpoints for lack of room')
     }
@@ -119,36 +122,29 @@ export class Histories {
     return reserveBytes ?? Math.min(totalBytes * RESERVE_RATIO, RESERVE_BYTES_MAX)
   }
 
-  /** Deletes checkpoints, the oldest first, until this much is free. */
-  #evict(freeBytes: number, reach: 'older' | 'all'): Promise<void> {
+  /** Deletes checkpoints until this much is free. If that is out of reach, `getWorth` says what is worth it. */
+  #evict(
+    wantedBytes: number,
+    reach: Reach,
+    getWorth: (freeBytes: number) => number = () => Number.POSITIVE_INFINITY,
+  ): Promise<void> {
     const { directory, log } = this.#options
-    const isEnough = async (): Promise<boolean> =>
-      (await readSpace(directory)).freeBytes >= freeBytes
     return this.#lock.run('evict', async () => {
-      if (await isEnough()) return
-      for (const { history, id, isNewest } of await this.#listExpendable()) {
-        if ((isNewest && reach === 'older') || (await isEnough())) break
-        await history.drop([id])
-        log.warn(
-          { folder: history.folder, checkpoint: id },
-          'deleted a checkpoint for lack of room',
-        )
+      const { freeBytes } = await readSpace(directory)
+      const bytes = wantedBytes - freeBytes
+      if (bytes <= 0) return
+      const stocks = await Array.fromAsync(await this.list(), async (history) => ({
+        ...(await history.listShares()),
+        history,
+        pinned: await history.readList('pinned'),
+        kept: await history.readList('kept'),
+      }))
+      const bytesMin = Math.min(bytes, getWorth(freeBytes))
+      for (const [{ history }, ids] of planEviction(stocks, { bytes, bytesMin, reach })) {
+        await history.lose(ids)
+        log.warn({ folder: history.folder, ids }, 'deleted checkpoints for lack of room')
       }
       await this.update()
     })
-  }
-
-  async #listExpendable(): Promise<readonly { history: History; id: string; isNewest: boolean }[]> {
-    const found = await Promise.all(
-      (await this.list()).map(async (history) => {
-        const [held, pinned] = [await history.list(), await history.listPinned()]
-        return held
-          .map(({ id }) => ({ history, id, isNewest: id === held.at(-1)?.id }))
-          .filter(({ id }) => !pinned.includes(id))
-      }),
-    )
-    return found
-      .flat()
-      .sort((a, b) => Number(a.isNewest) - Number(b.isNewest) || (a.id < b.id ? -1 : 1))
   }
 }

@@ -11,6 +11,7 @@ import {
   mkdir,
   open,
   readFile,
+  rename,
   rm,
   stat,
   writeFile,
@@ -26,6 +27,7 @@ import type { Programs } from '../../runtime/programs.ts'
 import type { Extent } from '../blocks/bitmap-reader.ts'
 import { listEntries, syncFolders } from '../commands.ts'
 import { CHUNK_BYTES, chunkAt, isZero, listRuns, type ReadChunks } from './chunks.ts'
+import type { Share } from './eviction.ts'
 import { readManifest, writeManifest } from './manifest.ts'
 import { punchHoles } from './remote-file.ts'
 
@@ -38,6 +40,8 @@ export type Image = AsyncDisposable & {
   /** Throws `data-loss` if a chunk is damaged. */
   readonly read: ReadChunks
   readonly readUnchecked: ReadChunks
+  /** Returns the chunks in `data` that do not have the checksum of the checkpoint's. */
+  readonly listUnlike: (chunks: readonly number[], data: Uint8Array) => Promise<readonly number[]>
 }
 
 export type Writer = AsyncDisposable & {
@@ -45,9 +49,14 @@ export type Writer = AsyncDisposable & {
   commit(): Promise<void>
 }
 
+/** `pinned` checkpoints never give way to other files, and `kept` ones do so last. */
+type List = 'pinned' | 'kept'
+
 type Files = AsyncDisposable & Record<'chunks' | 'sums', FileHandle>
 
 const MANIFEST = /^([\da-z]{12})\.(\d+)$/
+/** This file names the chunks in which the mirror differs from a checkpoint (`rewind.ts`). */
+export const STALE = 'stale'
 const SUM_BYTES = 4
 const STAT_BLOCK_BYTES = 512
 /** Unsynced data would make the disk slow for the volume's own flushes. */
@@ -60,8 +69,12 @@ export class History {
   readonly #lock = new KeyedLock()
   /** The slots of the open checkpoints, and of the one that is being written. */
   readonly #inUse = new Set<Uint32Array>()
+  readonly #onLost: (ids: readonly string[]) => void
+  #shares: { readonly key: string; readonly shares: readonly Share[] } | undefined
 
-  constructor(programs: Programs, folder: string) {
+  /** `onLost` gets the checkpoints that are deleted without an order. */
+  constructor(programs: Programs, folder: string, onLost: (ids: readonly string[]) => void) {
+    this.#onLost = onLost
     this.#programs = programs
     this.folder = folder
   }
@@ -79,18 +92,20 @@ export class History {
     return (found?.blocks ?? 0) * STAT_BLOCK_BYTES
   }
 
-  async listPinned(): Promise<readonly string[]> {
-    const text = await readFile(join(this.folder, 'pinned'), 'utf8').catch(ignoreMissing)
+  async readList(list: List): Promise<readonly string[]> {
+    const text = await readFile(join(this.folder, list), 'utf8').catch(ignoreMissing)
     return text?.split(' ') ?? []
   }
 
-  /** The list is on the disk, because a rewind may have to be finished before any order arrives. */
-  async pin(ids: readonly string[]): Promise<void> {
-    const path = join(this.folder, 'pinned')
-    if (String(await this.listPinned()) === String(ids)) return
+  /** The lists are on the disk, because they count before a new daemon has any order. */
+  async writeList(list: List, ids: readonly string[]): Promise<void> {
+    const path = join(this.folder, list)
+    if (String(await this.readList(list)) === String(ids)) return
     if (ids.length === 0) return rm(path, { force: true })
     await mkdir(this.folder, { recursive: true, mode: 0o700 })
-    await writeFile(path, ids.join(' '), { flush: true })
+    // A full disk must not leave an empty list.
+    await writeFile(`${path}.new`, ids.join(' '), { flush: true })
+    await rename(`${path}.new`, path)
     await syncFolders(this.folder)
   }
 
@@ -110,6 +125,7 @@ export class History {
         slots,
         read: (chunks) => this.#read(files, slots, chunks, true),
         readUnchecked: (chunks) => this.#read(files, slots, chunks, false),
+        listUnlike: (chunks, data) => listUnlike(files, slots, chunks, data),
         [Symbol.asyncDispose]: async () => {
           this.#inUse.delete(slots)
           await files[Symbol.asyncDispose]()
@@ -186,11 +202,57 @@ export class History {
     })
   }
 
+  /** Like `drop`, but the managers have not ordered it. */
+  async lose(ids: readonly string[]): Promise<void> {
+    try {
+      await this.drop(ids)
+    } finally {
+      if (ids.length > 0) this.#onLost(ids)
+    }
+  }
+
+  /** Says which checkpoints share how much room. A disk that stays short asks for this each second. */
+  listShares(): Promise<{ readonly ids: readonly string[]; readonly shares: readonly Share[] }> {
+    return this.#lock.run('slots', async () => {
+      const held = await this.list()
+      const ids = held.map(({ id }) => id)
+      const key = `${ids} ${await this.measure()}`
+      if (this.#shares?.key !== key) this.#shares = { key, shares: await this.#countShares(held) }
+      return { ids, shares: this.#shares.shares }
+    })
+  }
+
+  /** Each manifest splits the groups of slots into those that it names and the rest. */
+  async #countShares(held: readonly HeldCheckpoint[]): Promise<readonly Share[]> {
+    const groupOf = new Uint32Array(await this.#countSlots())
+    const owners = [0n]
+    for (const [at, each] of held.entries()) {
+      const splits: number[] = []
+      for (const { slot: first, count } of (await this.#readRuns(each)) ?? [])
+        for (let slot = first; slot < first + count; slot++) {
+          const group = groupOf[slot] ?? 0
+          splits[group] ??= owners.push((owners[group] ?? 0n) | (1n << BigInt(at))) - 1
+          groupOf[slot] = splits[group]
+        }
+    }
+    const counts = new Uint32Array(owners.length)
+    for (const group of groupOf) counts[group] = (counts[group] ?? 0) + 1
+    return owners
+      .map((each, group) => ({ owners: each, bytes: (counts[group] ?? 0) * CHUNK_BYTES }))
+      .filter((share) => share.owners !== 0n && share.bytes > 0)
+  }
+
+  async #countSlots(): Promise<number> {
+    const { size = 0 } = (await stat(join(this.folder, 'chunks')).catch(ignoreMissing)) ?? {}
+    return Math.ceil(size / CHUNK_BYTES)
+  }
+
   async #free(): Promise<void> {
     const path = join(this.folder, 'chunks')
     const used = await this.#markUsed()
     if (this.#inUse.size === 0 && (await this.list()).length === 0) {
-      for (const name of ['chunks', 'sums']) await rm(join(this.folder, name), { force: true })
+      for (const name of ['chunks', 'sums', STALE])
+        await rm(join(this.folder, name), { force: true })
       return
     }
     const holes: Extent[] = []
@@ -205,8 +267,7 @@ export class History {
 
   /** Returns 1 for each slot that a checkpoint needs. */
   async #markUsed(): Promise<Uint8Array> {
-    const { size = 0 } = (await stat(join(this.folder, 'chunks')).catch(ignoreMissing)) ?? {}
-    const used = new Uint8Array(Math.ceil(size / CHUNK_BYTES)).fill(1, 0, 1)
+    const used = new Uint8Array(await this.#countSlots()).fill(1, 0, 1)
     for (const held of await this.list())
       for (const { slot, count } of (await this.#readRuns(held)) ?? [])
         used.fill(1, slot, slot + count)
@@ -217,8 +278,10 @@ export class History {
   /** A damaged manifest is deleted. The managers then fetch the checkpoint from the other node. */
   async #readRuns(held: HeldCheckpoint): ReturnType<typeof readManifest> {
     const runs = await readManifest(this.#pathOf(held))
-    if (runs === undefined) await rm(this.#pathOf(held))
-    return runs
+    if (runs !== undefined) return runs
+    await rm(this.#pathOf(held))
+    this.#onLost([held.id])
+    return undefined
   }
 
   async #read(
@@ -248,7 +311,7 @@ export class History {
     for (const held of await this.list())
       for (const { slot, count } of (await readManifest(this.#pathOf(held))) ?? [])
         if (slot <= damaged && damaged < slot + count) ids.push(held.id)
-    await this.drop(ids)
+    await this.lose(ids)
     throw refusal(
       "the checkpoint is damaged on this node's disk: try again in a minute, when it has come from the other node",
       'data-loss',
@@ -267,6 +330,23 @@ export class History {
   #pathOf({ id, sizeBytes }: HeldCheckpoint): string {
     return join(this.folder, `${id}.${sizeBytes}`)
   }
+}
+
+async function listUnlike(
+  files: Files,
+  slots: Uint32Array,
+  chunks: readonly number[],
+  data: Uint8Array,
+): Promise<readonly number[]> {
+  const sums = Buffer.alloc(chunks.length * SUM_BYTES)
+  const runs = listRuns(chunks.map((chunk) => slots[chunk] || Number.NaN))
+  for (const { at, first, count } of runs.filter(({ first }) => first > 0))
+    await files.sums.read(sums, at * SUM_BYTES, count * SUM_BYTES, first * SUM_BYTES)
+  return chunks.filter((chunk, at) =>
+    slots[chunk]
+      ? crc32(chunkAt(data, at)) !== sums.readUInt32LE(at * SUM_BYTES)
+      : !isZero(chunkAt(data, at)),
+  )
 }
 
 async function writeWhole(

@@ -1,6 +1,8 @@
 /** Carries out the orders about checkpoints (`proto/checkpoints.proto`), and serves their readers. */
 import { EventEmitter, once } from 'node:events'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { messageOf, refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { Turns } from '../../../lib/io/turns.ts'
@@ -16,15 +18,17 @@ import { CHECKPOINT_ID } from '../../../rules/data/checkpoints.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import type { BlockFiles } from '../blocks/block-files.ts'
-import { BlockMount } from '../blocks/block-mount.ts'
+import { BlockMount, type WatchRequest } from '../blocks/block-mount.ts'
 import { type Commands, listEntries } from '../commands.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import { Capture } from './capture.ts'
+import { CHUNK_BYTES } from './chunks.ts'
 import { dropScratch, type Extraction, extract } from './extract.ts'
 import { Histories, type HistoriesOptions } from './histories.ts'
-import type { Image } from './history.ts'
+import type { History, Image } from './history.ts'
 import { dropInstant, hasInstant } from './instant.ts'
-import { finishRewind, rewindMounted, verifyRewind } from './rewind.ts'
+import type { MenderOptions } from './mend.ts'
+import { finishRewind, requireFit, rewindMounted, verifyImage, writeStale } from './rewind.ts'
 import { type Fetch, fetchCheckpoint, type Source, sendCheckpoint } from './transfer.ts'
 import { thaw } from './write-hold.ts'
 
@@ -36,6 +40,8 @@ export type NodeCheckpointsOptions = HistoriesOptions & {
   readonly readerWaitMs?: number
   /** Mounts the copy that the order names, and returns its file. */
   readonly openFile: (order: VolumeOrder) => Promise<BlockFile>
+  /** Tells the home where this node's mirror differs from the checkpoint, if it has a complete one. */
+  readonly verifyMirror: (volumeId: string, image: Image, options: VerifyOptions) => Promise<void>
   /** Throws if a running container uses the volume. */
   readonly refuseWriters: (name: string) => Promise<void>
   readonly connect: (
@@ -45,6 +51,9 @@ export type NodeCheckpointsOptions = HistoriesOptions & {
   ) => Source
 }
 
+/** `isRead` says that this rewind has had an earlier check on this node. */
+export type VerifyOptions = JobOptions & { readonly isRead: boolean }
+
 type Begun = { readonly capture: Capture; readonly abort: AbortController; timer?: NodeJS.Timeout }
 
 /** A checkpoint whose next step does not come in this time is given up. */
@@ -53,6 +62,7 @@ const READER_WAIT_MS = 10_000
 /** Each save or fetch has up to 30 MB of buffers, and all volumes of a stack are due at once. */
 const AT_ONCE = 2
 const TURN_MS = 5_000
+const IDLE_POLL_MS = 200
 
 export class NodeCheckpoints {
   readonly #options: NodeCheckpointsOptions
@@ -61,6 +71,8 @@ export class NodeCheckpoints {
   readonly #begun = new Map<string, Begun>()
   /** The removals of what the last daemon has left, by the volume's name. */
   readonly #cleanings = new Map<string, Promise<void>>()
+  /** The checkpoint that was read while the tasks still ran, by the volume's id. */
+  readonly #verified = new Map<string, string>()
   readonly #lock = new KeyedLock()
   readonly #saves = new Turns(AT_ONCE, TURN_MS)
   readonly #fetches = new Turns(AT_ONCE, TURN_MS)
@@ -85,9 +97,9 @@ export class NodeCheckpoints {
         await this.#end(order.volumeId)
         return { error: messageOf(error) }
       })
-      const [held, storedBytes] = [await history.list(), await history.measure()]
       // Writes wait for this report.
-      if (order.checkpoint?.step !== 'hold') await this.#histories.tidy(history)
+      if (order.checkpoint?.step !== 'hold') await this.#tidy(history, order.checkpoint?.keptIds)
+      const [storedBytes, held] = [await history.measure(), await history.list()]
       return { ...emptyCheckpointResult, ...result, held, storedBytes, isListed: true }
     })
   }
@@ -129,6 +141,32 @@ export class NodeCheckpoints {
 
   finishRewind(file: BlockFile): Promise<void> {
     return finishRewind(this.#histories, file)
+  }
+
+  /** Keeps the chunks in which the mirror differs from a checkpoint, for the rewind to it. */
+  async noteStale(volumeId: string, id: string, bits: Uint8Array): Promise<void> {
+    await using _image = await this.#open(volumeId, id)
+    await writeStale(this.#histories.of(volumeId), id, bits)
+  }
+
+  /** Returns what it takes to judge and repair the blocks of a mounted file. */
+  async prepareRepairs(
+    volumeId: string,
+    file: BlockFile,
+    watch: WatchRequest,
+  ): Promise<MenderOptions> {
+    const { programs, host, log } = this.#options
+    return {
+      programs,
+      file,
+      watch,
+      history: this.#histories.of(volumeId),
+      mount: new BlockMount(host, file),
+      count: (await stat(file.path)).size / CHUNK_BYTES,
+      whenIdle: (work) => this.#whenIdle(volumeId, work),
+      onMended: (offset) =>
+        log.warn({ volume: file.name, offset }, 'repaired a damaged block from a checkpoint'),
+    }
   }
 
   /** Gives up the checkpoint that is being made, because its file is about to grow. */
@@ -186,7 +224,7 @@ export class NodeCheckpoints {
     }
     await this.#cleanings.get(order.name)
     await this.#end(volumeId)
-    await history.pin(pinnedIds)
+    await history.writeList('pinned', pinnedIds)
     await this.#runAlone(order, checkpoint, options)
     if (dropIds.length > 0) await history.drop(dropIds)
     return {}
@@ -195,14 +233,15 @@ export class NodeCheckpoints {
   /** Carries out a step that needs nothing from an earlier one. */
   async #runAlone(
     order: VolumeOrder,
-    { step, checkpointId: id, pinnedIds }: CheckpointOrder,
+    { step, checkpointId: id, pinnedIds, keptIds = [], isEarly = false }: CheckpointOrder,
     options: JobOptions,
   ): Promise<void> {
     const { host, programs, store, openFile, refuseWriters, connect } = this.#options
     const { volumeId, name, epoch } = order
     const histories = this.#histories
     const history = histories.of(volumeId)
-    const common = { histories, history, id, isUrgent: pinnedIds.length > 0 }
+    const [isUrgent, isKept] = [pinnedIds.length > 0, keptIds.includes(id)]
+    const common = { histories, history, id, isUrgent, isKept }
     if (step === 'tidy') return
     if (step === 'fetch')
       return this.#fetches.run(options.signal, () =>
@@ -217,20 +256,52 @@ export class NodeCheckpoints {
         new Capture({ ...common, host, programs, file: await openFile(order) }),
       )
     await using image = await this.#open(volumeId, id)
-    // A mirror only has to have the checkpoint.
+    if (step === 'verify') await this.#verify(order, image, isEarly, options)
     if (epoch === 0) return
     const file = await openFile(order)
     const [target, mount] = [{ history, volumeId, image, file }, new BlockMount(host, file)]
-    if (step !== 'rewind') {
-      await refuseWriters(name)
-      return await verifyRewind(target, mount, options)
-    }
+    await requireFit(image, file)
+    if (step !== 'rewind') return isEarly ? undefined : await refuseWriters(name)
     await store.withLock(name, async (volume) => {
       await refuseWriters(name)
       options.signal.throwIfAborted()
       await rewindMounted(programs, target, mount, options)
       volume.changed()
     })
+  }
+
+  /** The stopped tasks need not wait for a second reading. */
+  async #verify(
+    { volumeId, epoch }: VolumeOrder,
+    image: Image,
+    isEarly: boolean,
+    options: JobOptions,
+  ): Promise<void> {
+    const isRead = !isEarly && this.#verified.get(volumeId) === image.id
+    this.#verified.delete(volumeId)
+    if (!isRead) await verifyImage(image, options)
+    if (isEarly) this.#verified.set(volumeId, image.id)
+    if (epoch === 0) await this.#options.verifyMirror(volumeId, image, { ...options, isRead })
+  }
+
+  async #tidy(history: History, keptIds: readonly string[] = []): Promise<void> {
+    const held = (await history.list()).map(({ id }) => id)
+    const kept = keptIds.filter((id) => held.includes(id))
+    await history
+      .writeList('kept', kept)
+      .catch((error: unknown) =>
+        this.#options.log.warn({ error }, 'could not note which checkpoints give way last'),
+      )
+    await this.#histories.tidy(history)
+  }
+
+  async #whenIdle<T>(volumeId: string, work: () => Promise<T>): Promise<T> {
+    for (; ; await delay(IDLE_POLL_MS)) {
+      const done = await this.#lock.run(volumeId, async () =>
+        this.#begun.has(volumeId) ? undefined : { result: await work() },
+      )
+      if (done !== undefined) return done.result
+    }
   }
 
   async #begin(volumeId: string, capture: Capture): Promise<void> {

@@ -13,7 +13,8 @@ const CALLS: Readonly<Record<string, readonly [fsync: number, fallocate: number]
   arm64: [82, 47],
 }
 export const KNOWS_SYSTEM_CALLS: boolean = process.arch in CALLS
-const [FSYNC, FALLOCATE] = CALLS[process.arch] ?? [-1, -1]
+export const FSYNC: number = CALLS[process.arch]?.[0] ?? -1
+const FALLOCATE = CALLS[process.arch]?.[1] ?? -1
 /**
  * A request is a letter, an offset and a length. `h` calls fallocate(PUNCH_HOLE | KEEP_SIZE), which
  * Node.js lacks. Each answer ends with a dot.

@@ -24,6 +24,7 @@ export type Fetch = {
   readonly history: History
   readonly id: string
   readonly isUrgent: boolean
+  readonly isKept: boolean
   readonly connect: (wish: Pick<VolumeWish, 'checkpointId' | 'snapshots'>) => Source
 }
 
@@ -51,7 +52,7 @@ export async function* sendCheckpoint(
 }
 
 export async function fetchCheckpoint(
-  { histories, history, id, isUrgent, connect }: Fetch,
+  { histories, history, id, isUrgent, isKept, connect }: Fetch,
   { onProgress }: JobOptions,
 ): Promise<void> {
   const held = (await history.list()).map((each) => each.id)
@@ -65,7 +66,7 @@ export async function fetchCheckpoint(
     throw refusal('the checkpoint that both nodes had is gone', 'aborted')
   // An older checkpoint must not take the place of a newer one.
   const isNext = base !== undefined && held.every((other) => other < id)
-  const need: Need = isUrgent ? 'urgent' : isNext ? 'next' : 'first'
+  const need: Need = isUrgent ? 'urgent' : isNext ? (isKept ? 'kept' : 'next') : 'first'
   await histories.provideRoom(totalBytes, need)
   await using writer = await history.write({ id, sizeBytes }, base)
   let bytes = 0

@@ -9,7 +9,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { textAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
-import type { VolumePart, VolumeRead } from '../../../proto/gen/volume-streams.ts'
+import type { VolumePart, VolumeRead, VolumeWish } from '../../../proto/gen/volume-streams.ts'
 import { emptyVolumePart, emptyVolumeRead } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { HomeSide } from '../../../rules/data/mirror.ts'
@@ -20,7 +20,7 @@ import type { BlockFile } from '../blocks/block-file.ts'
 import { readLinkId, writeLinkId, writeNote } from '../blocks/block-file.ts'
 import type { BlockFiles } from '../blocks/block-files.ts'
 import { BlockMount, type MirrorPeer } from '../blocks/block-mount.ts'
-import { sendChanges, sendDifferences } from '../blocks/catch-up.ts'
+import { type Block, DAMAGED_BLOCKS_MAX, sendChanges, sendDifferences } from '../blocks/catch-up.ts'
 import { hasErrors, repair } from '../blocks/file-system-check.ts'
 import { hasGrowthNote, removeGrowthNote, writeGrowthNote } from '../blocks/growth-note.ts'
 import { requireOpen } from '../blocks/knock.ts'
@@ -28,6 +28,9 @@ import { LinkConnection } from '../blocks/link-connection.ts'
 import { stopServer } from '../blocks/mirror-server.ts'
 import type { Monitor } from '../blocks/monitor.ts'
 import type { StorageDaemon } from '../blocks/storage-daemon.ts'
+import { Doubts } from '../checkpoints/doubts.ts'
+import { Mender, type MenderOptions } from '../checkpoints/mend.ts'
+import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import type { Commands } from '../commands.ts'
 import { syncFileSystem, syncFolders } from '../commands.ts'
 import type { VolumeStore } from '../volume-store.ts'
@@ -44,7 +47,7 @@ export type HomeLinksOptions = {
   /** Returns where the home's copy lies until it is put in place. */
   readonly folderOfCopy: (home: VolumeHome) => string
   readonly killContainer: (id: string) => Promise<void>
-  readonly finishRewind: (file: BlockFile) => Promise<void>
+  readonly checkpoints: Pick<NodeCheckpoints, 'finishRewind' | 'prepareRepairs'>
   readonly report: LinkReporter
   readonly log: Log
 }
@@ -62,6 +65,8 @@ type Watch = {
   connection?: LinkConnection
   /** Whether the home has been well during the present wait. */
   probe?: Promise<boolean> | undefined
+  /** Whether a repair holds the file system's writes. The mount does not show that it waits. */
+  isMending?: boolean
   /** When the next resync point is due. */
   pointMs?: number
   /** The size at which both sides have connected again. */
@@ -121,7 +126,7 @@ export class HomeLinks {
   /** Lets the mirror catch up. From the first part on, each write waits for it. */
   async *feed(
     file: BlockFile,
-    linkId: string,
+    { volumeId, linkId, keepsDoubtful }: VolumeWish,
     input: AsyncIterator<VolumeRead>,
     signal: AbortSignal,
   ): AsyncGenerator<VolumePart, void> {
@@ -145,19 +150,26 @@ export class HomeLinks {
             void log.warn({ volume: file.name, error }, 'could not list the changed blocks'),
         )
       yield { ...emptyVolumePart, hasOnlyChanges: changes !== undefined }
+      const repairs = await this.#prepareRepairs(volumeId, file, linkId)
+      await using mender = new Mender(repairs)
+      await using doubts = new Doubts(repairs)
+      const review = async (found: readonly Block[]): Promise<readonly Block[]> => {
+        const corrected = await mender.correct(found)
+        return keepsDoubtful ? doubts.spare(corrected, signal) : corrected
+      }
       yield* changes
         ? sendChanges(file.path, changes, signal)
-        : sendDifferences(file.path, input, signal)
+        : sendDifferences(file.path, input, signal, review)
       if (!this.#feeds.delete(feed)) throw newEnded()
     } finally {
       await this.#abandon(feed)
     }
   }
 
-  /** Sends the mirror the blocks that differ although nobody has written them. */
+  /** Sends the mirror the blocks that differ although nobody has written them, and then repairs them. */
   async *scrub(
     file: BlockFile,
-    linkId: string,
+    { volumeId, linkId, awaitsRepair }: VolumeWish,
     input: AsyncIterator<VolumeRead>,
     signal: AbortSignal,
   ): AsyncGenerator<VolumePart, void> {
@@ -166,8 +178,17 @@ export class HomeLinks {
     const listWritten = await mount.watchWrites()
     if ((await mount.findBack())?.linkId !== linkId) throw newEnded()
     yield emptyVolumePart
+    const found: Block[] = []
+    const review = async (blocks: readonly Block[]): Promise<readonly Block[]> => {
+      const written = await listWritten()
+      const unwritten = blocks.filter(({ offset, data }) =>
+        written.every(({ start, end }) => start >= offset + data.length || end <= offset),
+      )
+      if (found.length <= DAMAGED_BLOCKS_MAX) found.push(...unwritten)
+      return unwritten
+    }
     try {
-      yield* sendDifferences(file.path, input, signal, listWritten)
+      yield* sendDifferences(file.path, input, signal, review)
     } catch (error) {
       const watch = this.#watches.get(file.name)
       if (!(error instanceof SwarmError && error.facts['isUnreadable']) || watch?.linkId !== linkId)
@@ -176,6 +197,15 @@ export class HomeLinks {
       log.error({ volume: file.name, error }, 'a disk of a mirrored volume has failed')
       watch.state ??= 'failed'
       throw error
+    }
+    if (!awaitsRepair || found.length === 0 || found.length > DAMAGED_BLOCKS_MAX) return
+    // The mirror answers when it has saved both versions.
+    if ((await input.next()).done === true) throw newEnded()
+    await using mender = new Mender(await this.#prepareRepairs(volumeId, file, linkId))
+    const isSettled = await mender.settle(found)
+    yield {
+      ...emptyVolumePart,
+      isRepaired: isSettled && (await mount.findBack())?.linkId === linkId,
     }
   }
 
@@ -248,6 +278,17 @@ export class HomeLinks {
     ])
   }
 
+  #prepareRepairs(volumeId: string, file: BlockFile, linkId: string): Promise<MenderOptions> {
+    return this.#options.checkpoints.prepareRepairs(volumeId, file, (request) => {
+      const watch = this.#watches.get(file.name)
+      if (watch?.linkId !== linkId) return request
+      watch.isMending = true
+      return request.finally(() => {
+        watch.isMending = false
+      })
+    })
+  }
+
   /** Takes the mirror's message that says where its server is. */
   async #meet(
     linkId: string,
@@ -271,7 +312,7 @@ export class HomeLinks {
     const { host, log, store } = this.#options
     await stopServer(host, file)
     await mount.cut()
-    await this.#options.finishRewind(file)
+    await this.#options.checkpoints.finishRewind(file)
     if (await hasErrors(host, file)) {
       await writeNote(file, 'twin', '')
       const exitCode = await repair(host, file)
@@ -446,7 +487,8 @@ export class HomeLinks {
     if (back?.linkId !== watch.linkId) return 'stalled'
     watch.monitor ??= this.#listen(name, back.daemon, watch)
     if (this.#isDisconnected(name, back.daemon, watch)) return 'stalled'
-    const progress = mount.readProgress()
+    const readProgress = (): string => (watch.isMending ? 'mend ' : '') + mount.readProgress()
+    const progress = readProgress()
     if (progress === '' || progress !== watch.progress) watch.progressMs = performance.now()
     watch.progress = progress
     const waitedMs = performance.now() - watch.progressMs
@@ -455,7 +497,7 @@ export class HomeLinks {
     if (waitedMs < STALL_MS) return 'working'
     // The mirror is given up only if the home is well. Otherwise it takes over.
     if ((await watch.probe) !== false) return 'stalled'
-    if (mount.readProgress() !== progress) return 'working'
+    if (readProgress() !== progress) return 'working'
     this.#options.log.error({ volume: name }, 'the disk or a storage daemon of a volume hangs')
     watch.state = 'failed'
     return 'failed'

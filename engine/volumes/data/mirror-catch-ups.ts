@@ -30,7 +30,11 @@ import { exists } from './pools.ts'
 /** A copy, and its block file. */
 export type Base = { readonly folder: string; readonly file: BlockFile }
 
-type Options = CopiesOptions & { readonly copies: Copies }
+type Options = CopiesOptions & {
+  readonly copies: Copies
+  /** Gets the home's version of a block in which the two copies go on to differ. */
+  readonly noteDoubt: (file: BlockFile, offset: number, theirs: Uint8Array) => Promise<void>
+}
 
 /** A disk that fills up with fewer repairs than this is full for another reason. */
 const CRAMPED_BYTES_MIN = 64 * MIB
@@ -53,7 +57,8 @@ export class MirrorCatchUps {
     const full = refusal('the disk is full: free up space on the node', 'resource-exhausted')
     using room = watchRoom(directory, full)
     const signal = AbortSignal.any([options.signal, room.signal])
-    await using download = new Download(from, toWish(order), { ...options, signal })
+    const wish = { ...toWish(order), keepsDoubtful: !order.comparesAll }
+    await using download = new Download(from, wish, { ...options, signal })
     const offer = await download.readOffer()
     const found = await this.#provideFile(order, offer.capacityBytes)
     const { file } = found
@@ -66,7 +71,12 @@ export class MirrorCatchUps {
       const base = this.#cramped.delete(volumeId) ? await this.#giveUp(order, found) : found
       const home: Home = {
         ask: (data) => download.say({ data }),
-        next: () => download.next(),
+        next: async () => {
+          let part = await download.next()
+          for (; part.isDoubtful; part = await download.next())
+            await this.#options.noteDoubt(file, part.offset, part.data)
+          return part
+        },
         onProgress: (bytes) => options.onProgress({ bytes, totalBytes: offer.capacityBytes }),
       }
       await using repairs = await openRepairs(file, (await findMarker(base.folder)) !== undefined)
@@ -117,7 +127,8 @@ export class MirrorCatchUps {
     offset: number,
   ): Promise<readonly string[]> {
     const marker = await findMarker(folder)
-    if (marker === undefined || (await readNote(file, 'suspect')) !== '') return []
+    if (marker === undefined || order.comparesAll || (await readNote(file, 'suspect')) !== '')
+      return []
     const isOwn = folder.endsWith(MIRROR) && marker.epoch === order.source?.epoch
     const point = isOwn && offset > 0 ? await findPoint(file, offset) : await readNote(file, 'twin')
     return point ? [point] : []

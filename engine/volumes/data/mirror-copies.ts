@@ -19,7 +19,12 @@ import type {
 } from '../../../proto/gen/volumes.ts'
 import { SILENCE_MS } from '../../../rules/data/mirror.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import type { JobOptions, JobResult, LinkReporter } from '../../runtime/volume-data.ts'
+import type {
+  FindingReporter,
+  JobOptions,
+  JobResult,
+  LinkReporter,
+} from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
 import { type BlockFile, readLinkId, writeLinkId, writeNote } from '../blocks/block-file.ts'
 import { knock, requireOpen } from '../blocks/knock.ts'
@@ -38,6 +43,7 @@ export type MirrorCopiesOptions = CopiesOptions & {
   readonly copies: Copies
   readonly store: VolumeStore
   readonly report: LinkReporter
+  readonly reportFinding: FindingReporter
   readonly reach: (source: VolumeSource) => VolumeExchange | undefined
 }
 
@@ -59,7 +65,10 @@ export class MirrorCopies {
 
   constructor(options: MirrorCopiesOptions) {
     this.#options = options
-    this.#catchUps = new MirrorCatchUps(options)
+    this.#catchUps = new MirrorCatchUps({
+      ...options,
+      noteDoubt: (file, offset, theirs) => this.scrubs.noteDoubt(file, offset, theirs),
+    })
     this.scrubs = new MirrorScrubs({ ...options, distrust: (order) => this.#distrust(order) })
   }
 
@@ -83,7 +92,10 @@ export class MirrorCopies {
 
   /** Carries out the `copy` job that begins a link. */
   catchUp(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<JobResult> {
-    return this.#lock.run(order.name, () => this.#catchUps.run(order, from, options))
+    return this.#lock.run(order.name, async () => {
+      if (order.comparesAll) await this.scrubs.forget(order.name)
+      return this.#catchUps.run(order, from, options)
+    })
   }
 
   /** Carries out the last job of a move to the mirror. */

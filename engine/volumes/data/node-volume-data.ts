@@ -15,7 +15,13 @@ import type { VolumeWish } from '../../../proto/gen/volume-streams.ts'
 import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { hasCapability } from '../../runtime/sandbox.ts'
-import type { JobOptions, JobResult, LinkReporter, VolumeData } from '../../runtime/volume-data.ts'
+import type {
+  FindingReporter,
+  JobOptions,
+  JobResult,
+  LinkReporter,
+  VolumeData,
+} from '../../runtime/volume-data.ts'
 import type {
   Removal,
   VolumeExchange,
@@ -71,8 +77,8 @@ export type NodeVolumeDataOptions = Omit<
   | 'links'
   | 'mirrors'
   | 'report'
+  | 'reportFinding'
   | 'folderOfCopy'
-  | 'finishRewind'
   | 'checkpoints'
 > & {
   /** Whether a mounted ext4 can grow. By default, the daemon's capabilities decide. */
@@ -111,22 +117,25 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
   #peers: VolumePeers | undefined
   #report: LinkReporter | undefined
+  #reportFinding: FindingReporter | undefined
 
   constructor(given: NodeVolumeDataOptions) {
     const report: LinkReporter = (linkId, fault) => this.#report?.(linkId, fault)
+    const reportFinding: FindingReporter = (id, finding) => this.#reportFinding?.(id, finding)
     const blocks = new BlockFiles(given)
     const copies = new Copies({ ...given, blocks })
     const folderOfCopy = ({ id, epoch }: VolumeHome): string => copies.folderOf(id, epoch)
     const checkpoints = new NodeCheckpoints({
       ...given,
       blocks,
+      reportFinding,
+      verifyMirror: (id, image, job) => this.#mirrors.scrubs.verify(id, image, job),
       openFile: (order) => this.#openFile(order),
       refuseWriters: (name) => refuseWriters(given.store, name),
       connect: (order, wish, signal) => this.#connect(order, wish, signal),
     })
-    const finishRewind = (file: BlockFile): Promise<void> => checkpoints.finishRewind(file)
-    const links = new HomeLinks({ ...given, blocks, report, folderOfCopy, finishRewind })
-    const options = { ...given, blocks, links, report, checkpoints }
+    const links = new HomeLinks({ ...given, blocks, report, folderOfCopy, checkpoints })
+    const options = { ...given, blocks, links, report, reportFinding, checkpoints }
     this.#checkpoints = checkpoints
     const inventory = new Inventory({ ...options, copies })
     const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
@@ -189,6 +198,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   watchLinks(report: LinkReporter): void {
     this.#report = report
+  }
+
+  watchFindings(report: FindingReporter): void {
+    this.#reportFinding = report
   }
 
   async shutDown(): Promise<void> {
@@ -351,11 +364,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   async listWarnings(): Promise<readonly string[]> {
-    return [
-      ...(await this.#inventory.listWarnings()),
-      ...(await this.#blocks.listWarnings()),
-      ...(await this.#mirrors.scrubs.listWarnings()),
-    ]
+    return [...(await this.#inventory.listWarnings()), ...(await this.#blocks.listWarnings())]
   }
 
   /** Finishes the deletions and the looks that the last daemon began. */

@@ -20,6 +20,7 @@ import type { Program, Programs } from '../../runtime/programs.ts'
 import { type BlockFile, writeNote } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { spendKey } from '../blocks/mirror-server.ts'
+import { CHUNK_BYTES } from '../checkpoints/chunks.ts'
 import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { countFiles, measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
@@ -256,9 +257,25 @@ export class Sender {
     yield await this.#offer(home, live, { capacityBytes, pointOffset, isUnderstood: true })
     if (isFinal) return yield* this.#switchSides(home, { live, file, wish }, input)
     if (isGrowth) await links.renew(file, { linkId, sizeBytes: capacityBytes }, input)
-    else if (isScrub) yield* links.scrub(file, linkId, input, signal)
-    else yield* links.feed(file, linkId, input, signal)
+    else if (isScrub && wish.rewindId !== '') await this.#takeStale(wish, capacityBytes, input)
+    else if (isScrub) yield* links.scrub(file, wish, input, signal)
+    else yield* links.feed(file, wish, input, signal)
     yield { ...emptyVolumePart, isLast: true }
+  }
+
+  async #takeStale(
+    { volumeId, rewindId }: VolumeWish,
+    capacityBytes: number,
+    input: AsyncIterator<VolumeRead>,
+  ): Promise<void> {
+    for (let bits = Buffer.alloc(0); 8 * (bits.length - 1) * CHUNK_BYTES < capacityBytes;) {
+      const next = await input.next()
+      if (next.done === true) break
+      if (next.value.staleChunks.length === 0)
+        return this.#options.checkpoints.noteStale(volumeId, rewindId, bits)
+      bits = Buffer.concat([bits, next.value.staleChunks])
+    }
+    throw refusal('the mirror has not named the chunks in which it differs', 'aborted')
   }
 
   /** The file becomes the next home's mirror at once if it can, and catches up later if not. */

@@ -166,7 +166,9 @@ function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
     steady && isGrowing(volume) ? { source, ports: CLAIMS.mirrorPorts(view) } : undefined
   const scrub = growth ? undefined : steady
   const images = listImages(view, volume)
-  return { volumeId, name, link: mirror?.link, homeAddr: source?.addr ?? '', images, growth, scrub }
+  const [link, homeAddr] = [mirror?.link, source?.addr ?? '']
+  const differs = volume.difference !== undefined
+  return { volumeId, name, link, homeAddr, images, growth, scrub, differs }
 }
 
 /** A host that shuts down cannot be a mirror. It catches up when it is back. */
@@ -243,6 +245,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         source: toSource(view, volume),
         baseEpoch: usesLink ? (copies.findLast(isFormerSide)?.epoch ?? 0) : 0,
         images: isFinal(volume, job) && !usesLink ? [] : listImages(view, volume),
+        comparesAll: job.id === linkId && volume.mirror?.comparesAll === true,
         needsImages: job.isOfOperation,
         restoreEpoch: volume.lostEpochsUntil,
         swapsSides,

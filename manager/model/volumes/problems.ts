@@ -20,6 +20,7 @@ import type { View } from '../../store/view.ts'
 import { hasPausedBackups } from '../backup-schedule.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
 import { listCheckpointProblems } from '../checkpoints/reach.ts'
+import { listDifferenceProblems } from '../damage/difference.ts'
 import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -96,6 +97,7 @@ export function listVolumeTopics(
     doubt: checkDoubt,
     home: checkHome,
     copy: checkCopy,
+    difference: listDifferenceProblems,
     restore: checkRestore,
     programs: checkPrograms,
     hindrance: checkHindrance,
@@ -119,6 +121,7 @@ export function listVolumeTopics(
   const withoutNodes = [
     ...Object.values(BACKUP_CHECKS),
     checkCopy,
+    listDifferenceProblems,
     checkRestore,
     checkHindrance,
     checkPaused,
