@@ -9,7 +9,7 @@ const LOSS_FLAG: FlagSpec = {
 
 const COMMANDS: Readonly<Record<string, readonly string[]>> = {
   stack: ['deploy', 'rollback'],
-  service: ['update', 'rollback'],
+  service: ['create', 'update', 'rollback', 'run'],
   node: ['update', 'rm'],
   swarm: ['leave'],
   machine: ['rm'],

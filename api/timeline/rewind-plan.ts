@@ -61,7 +61,10 @@ export async function planRewind(
   if (known !== undefined) for (const volume of volumes) refuseUnsaved(volume, known)
   const undo = findUndo(view, volumes, wish.Point)
   const supply = { view, volumes: undo?.saved ?? volumes, listings: new Map(), accepted }
-  const isSettled = known && accepted.length === 0 && isFinalChoice(choosePoints(supply, known), supply.volumes, known)
+  const isSettled =
+    known &&
+    accepted.length === 0 &&
+    isFinalChoice(choosePoints(supply, known), supply.volumes, known)
   const listings: Listings = await listBackups(backend, isSettled ? [] : supply.volumes)
   const target = known ?? getBackupTarget(view, subject, listings, wish.Point ?? '')
   const { choices, losses } = choosePoints({ ...supply, listings }, target)

@@ -115,25 +115,6 @@ test.each<[string, (asked: number) => Told, readonly string[], number, RegExp]>(
   expect(err).toMatch(ending)
 })
 
-test.each([[[]], [['--quiet']], [['--json']]])(
-  'a deployment with %j warns of a volume that got no point, and succeeds',
-  async (flags) => {
-    const Changes = [{ Kind: 'config', Name: 'app_c', ID: 'c', Action: 'create' }]
-    const daemon = await ScriptedDaemon.start(({ call }) =>
-      call.includes('/protection')
-        ? { body: { ...SETTLED, Warnings: ['volume d got no point'] } }
-        : call === 'POST /tsswarm/v1/stacks/app'
-          ? { body: { Name: 'app', Revision: 2, Changes } }
-          : { status: call.endsWith('/settings') ? 403 : 404 },
-    )
-    onTestFinished(() => daemon.close())
-
-    const { code, err } = await daemon.run(toDeploy(...flags))
-
-    expect([code, err.match(/^WARNING: volume d got no point$/gm)?.length]).toEqual([0, 1])
-  },
-)
-
 test.each<[string, Shop, number, RegExp]>([
   ['without production settings', { volume: PLAIN }, 0, /no problem, but .*2 risks\n$/],
   ['with them', { volume: PLAIN, cluster: IN_PRODUCTION }, 1, /2 risks \(2 serious\)\n$/],

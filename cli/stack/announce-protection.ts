@@ -6,7 +6,6 @@ import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { Invocation } from '../command.ts'
 import { formatProtection, formatSome } from '../pretty/protection.ts'
-import { escapeLine } from '../text/control-characters.ts'
 import { parseDuration } from '../text/units.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
@@ -21,15 +20,6 @@ export async function announceProtection(given: CommandContext, stack: string): 
   const protection = await awaitProtection(given, stack)
   if (flags.has('quiet') || !protection?.Services.length) return
   for (const line of ['', ...formatProtection(protection, world.columns)]) world.warn(line)
-}
-
-/** Warns of the volumes that a deployment has changed without a point to go back to. */
-export async function warnOfMissedPoints(
-  { world, client }: Pick<Invocation, 'world' | 'client'>,
-  stack: string,
-): Promise<void> {
-  const protection = await client.ask('GET /protection', { stack }).catch(() => undefined)
-  for (const warning of protection?.Warnings ?? []) world.warn(`WARNING: ${escapeLine(warning)}`)
 }
 
 /**

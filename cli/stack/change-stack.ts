@@ -7,7 +7,7 @@ import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { awaitVerdict, type VerdictOptions } from '../service/verdict.ts'
 import { parseDuration } from '../text/units.ts'
-import { awaitProtection, warnOfMissedPoints } from './announce-protection.ts'
+import { awaitProtection } from './announce-protection.ts'
 import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
@@ -47,13 +47,6 @@ export async function changeStack(
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)
   } finally {
-    // After a failed deployment, the way back matters most.
-    if (
-      !isRollback &&
-      !flags.has('detach') &&
-      reply.Changes.some(({ Action }) => Action !== 'none')
-    )
-      await warnOfMissedPoints({ world, client }, reply.Name)
     if (flags.has('json')) world.print(JSON.stringify({ ...reply, Protection }))
   }
 }

@@ -6,12 +6,11 @@ import { getSubject } from '../../api/timeline/subject.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyStackRollback } from '../../proto/gen/control.ts'
 import { UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
-import { CheckpointSwarm, type Services, SUPPORT } from '../../test/checkpoint-swarm.ts'
+import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
 import { getDeployedWallMs } from '../model/checkpoints/revisions.ts'
 import { getMethod } from '../model/checkpoints/sets.ts'
 import { listStackHistory } from '../model/history/stack-history.ts'
 import { listRevisions } from '../model/stacks.ts'
-import { judgeServices } from '../model/survival/survival.ts'
 
 const SHOP = { web: { mounts: [] }, migrate: { mode: 'job' } } as const
 
@@ -231,43 +230,6 @@ test('a request tries a checkpoint again after backups have taken its place', ()
   swarm.pass(1_000)
 
   expect(swarm.state().points.at(-1)).toMatchObject({ cause: 'request', backupId: '' })
-})
-
-function judge({ view }: CheckpointSwarm) {
-  const wallMs = getDeployedWallMs(view, 'shop') + MINUTE_MS
-  const sight = { wallMs, isScoped: false, seesSwarmBackups: true }
-  return judgeServices(view, [...view.services.list()], sight)
-}
-
-test.each([
-  ['checkpoint', SUPPORT],
-  ['backup', { checkpoints: true }],
-])('the table says that a deployment went on without its %s', (_, support) => {
-  const swarm = new CheckpointSwarm(support).protect().open()
-  swarm.pass(10 * MINUTE_MS)
-  swarm.broken.add('prepare')
-  swarm.failing.set('backup', 'no room')
-
-  swarm.deploy('v2')
-  swarm.pass(MINUTE_MS)
-
-  const { Warnings, Notes } = judge(swarm)
-  const fact = `olume data got no point before the last deployment \\(.*no room\\): its newest earlier point is from .* before it`
-  expect(Warnings).toEqual([expect.stringMatching(fact)])
-  expect(Notes.filter((note) => /point/.test(note))).toEqual([expect.stringMatching(fact)])
-})
-
-test('a checkpoint that is under way, or that two deployments share, is not missed', () => {
-  const swarm = new CheckpointSwarm().protect().open()
-  swarm.slow.add('save')
-  swarm.deploy('v2')
-  swarm.pass(2_000)
-  swarm.deploy('v3')
-  expect(judge(swarm).Warnings).toBeUndefined()
-
-  swarm.mend(MINUTE_MS)
-
-  expect(judge(swarm).Warnings).toBeUndefined()
 })
 
 test('a stack cannot be removed while it goes back', () => {

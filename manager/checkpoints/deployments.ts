@@ -1,6 +1,6 @@
 /**
  * Lets the new tasks of any write wait until the data that they can change has a checkpoint. The
- * write itself stores the wish, and `rounds.ts` fulfils it or gives it up.
+ * write itself stores the wish, and `rounds.ts` fulfils it. A write that repeats a refused one tries again.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
@@ -10,6 +10,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
 import { getOrigin } from '../model/checkpoints/origin.ts'
+import { isRefused } from '../model/checkpoints/refusal.ts'
 import {
   getMethod,
   isAwaited,
@@ -18,9 +19,10 @@ import {
   stateOf,
   withState,
 } from '../model/checkpoints/sets.ts'
+import { MANAGERS } from '../model/history/service-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { newDirtyTest } from '../model/outdated-task.ts'
-import { findStackName } from '../model/stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import {
   awaitsCheckpoint,
   CHECKPOINT_WAIT,
@@ -34,7 +36,14 @@ import { type Change, changedId } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { findAwaitedId, withWish } from './rounds.ts'
+import { findAwaitedId, withWaiver, withWish } from './rounds.ts'
+
+type Occasion = {
+  readonly cause: CheckpointCause
+  readonly isNew: boolean
+  /** Whether the tasks start even without a point. */
+  readonly isRepair: boolean
+}
 
 /** Docker's client deploys a stack service by service. Such updates count as one deployment. */
 const SERIES_MS = 10 * SECOND_MS
@@ -49,10 +58,19 @@ export function withCheckpoints(
   const body =
     request.body?.kind === 'restricted' ? request.body.restricted.request?.body : request.body
   if (body?.kind === 'stackRemove') refuseRewinding(view, body.stackRemove.name)
-  const isAboutServices = changes.some(({ table }) => table === 'services')
-  if (!isAboutServices || view.volumes.size === 0 || context.isOfRewind) return changes
+  if (view.volumes.size === 0 || context.isOfRewind) return changes
+  if (body?.kind === 'serviceRun')
+    return [...waiveForRun(view, body.serviceRun.id, context), ...changes]
+  const named = listNamed(view, body)
+  const repeated = named.filter(
+    (each) => awaitsCheckpoint(each) && !changes.some((change) => changedId(change) === each.id),
+  )
+  if (repeated.length === 0 && !changes.some(({ table }) => table === 'services')) return changes
   const changed = [...new Map(listChanged(changes).map((each) => [each.id, each])).values()]
-  const renewed = changed.filter((service) => startsNewTasks(view, service))
+  // A write that only notes something about a waiting service does not repeat its change.
+  const renewed = [...changed, ...repeated]
+    .filter((each) => !isOnlyNoted(view, each) || named.some(({ id }) => id === each.id))
+    .filter((each) => startsNewTasks(view, each, context))
   for (const stack of new Set(renewed.map(findStackName))) refuseRewinding(view, stack)
   const draft = new Draft(view)
   draft.apply(changes)
@@ -61,13 +79,15 @@ export function withCheckpoints(
     renewed.flatMap((each) => listReachable(draft.view, each)).map((each) => [each.id, each]),
   )
   const volumes = [...reached.values()].filter(
-    (each) => each.nodeId && (each.production || getMethod(view, each) !== 'none'),
+    (each) =>
+      each.nodeId && (each.production || each.checkpoints || getMethod(view, each) !== 'none'),
   )
   const isOfSeries = (volume: SwarmVolume): boolean =>
     body?.kind !== 'stackDeploy' && isDeploying(volume, context.now)
   const isNew = cause === 'deployment' && !volumes.every(isOfSeries)
+  const isRepair = isBackToGood(view, body, context)
   const wished = [...Map.groupBy(volumes, getSetKey)]
-    .flatMap(([key, set]) => withWishes(view, key, set, { cause, isNew }, context))
+    .flatMap(([key, set]) => withWishes(view, key, set, { cause, isNew, isRepair }, context))
     .map((object): Change => ({ kind: 'update', table: 'volumes', object }))
   draft.apply(wished)
   const waits = changed
@@ -98,7 +118,7 @@ function withWishes(
   view: View,
   key: string,
   volumes: readonly SwarmVolume[],
-  { cause, isNew }: { readonly cause: CheckpointCause; readonly isNew: boolean },
+  { cause, isNew, isRepair }: Occasion,
   context: HandlerContext,
 ): readonly SwarmVolume[] {
   const { now, wallMs, random } = context
@@ -110,9 +130,41 @@ function withWishes(
   const formerOrigin = getOrigin(view, key, [])
   const deployed = isNew && { deployedMs: now, deployedWallMs: wallMs, deployedPointId: id }
   return volumes.map((volume) => {
-    const noted = withState(volume, { formerOrigin, ...deployed })
-    return takers.includes(volume) ? withWish(noted, cause, context, id) : noted
+    const noted = withState(volume, { formerOrigin, refusal: '', ...deployed })
+    if (!takers.includes(volume)) return noted
+    const wished = withWish(noted, cause, context, { pointId: id, isRequired: true })
+    return isRepair || context.acceptedLosses?.includes(volume.name) ? withWaiver(wished) : wished
   })
+}
+
+/** Nobody could accept a loss for the managers' own rollback, and its target has run on this data. */
+function isBackToGood(view: View, body: WriteRequest['body'], { author }: HandlerContext): boolean {
+  if (body?.kind !== 'stackRollback' || author !== MANAGERS) return false
+  const { name, revision } = body.stackRollback
+  const target = listRevisions(view, name).find((each) => each.revision === revision)
+  return target?.verification?.state !== 'failed'
+}
+
+/** Returns the services that a request is about, whether it changes them or not. */
+function listNamed(view: View, body: WriteRequest['body']): readonly Service[] {
+  if (body?.kind === 'stackDeploy') return listStackServices(view, body.stackDeploy.name)
+  return body?.kind === 'serviceUpdate'
+    ? [view.services.get(body.serviceUpdate.id) ?? []].flat()
+    : []
+}
+
+/** The loop would make the wish of a run, but it does not know what the user has accepted. */
+function waiveForRun(view: View, id: string, context: HandlerContext): readonly Change[] {
+  const service = view.services.get(id)
+  const { acceptedLosses = [] } = context
+  const volumes = service && acceptedLosses.length > 0 ? listReachable(view, service) : []
+  return volumes
+    .filter((volume) => getMethod(view, volume) !== 'none')
+    .map((volume) => {
+      const isRequired = !acceptedLosses.includes(volume.name)
+      const object = withWish(volume, 'job', context, { isRequired })
+      return { kind: 'update', table: 'volumes', object }
+    })
 }
 
 function isDeploying(volume: SwarmVolume, now: number): boolean {
@@ -147,11 +199,25 @@ function listUnsaved(
   })
 }
 
-function startsNewTasks(view: View, service: Service): boolean {
+function startsNewTasks(
+  view: View,
+  service: Service,
+  { acceptedLosses = [] }: HandlerContext,
+): boolean {
   const before = view.services.get(service.id)
   if (isScheduled(service)) return false
   if (before === undefined) return true
-  return replacesTasks(before, service) && (isJob(service) || !runsAlready(view, service))
+  // A user who accepts the loss need not wait for the end of a point that is still being tried.
+  const isRepeated = acceptedLosses.length > 0 ? awaitsCheckpoint(before) : isRefused(view, before)
+  return (
+    (isRepeated || replacesTasks(before, service)) &&
+    (isJob(service) || !runsAlready(view, service))
+  )
+}
+
+function isOnlyNoted(view: View, service: Service): boolean {
+  const before = view.services.get(service.id)
+  return awaitsCheckpoint(service) && before !== undefined && !replacesTasks(before, service)
 }
 
 /** A rollback needs no new task if the update has not got as far as replacing one. */

@@ -15,6 +15,7 @@ import type { Change } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { storeVolume } from '../volumes/transitions.ts'
+import { failRuns } from './failures.ts'
 import { issueJobs, takeResults, thin } from './jobs.ts'
 import { advanceRewind } from './rewinds.ts'
 import { advanceRounds, withWish } from './rounds.ts'
@@ -56,7 +57,8 @@ function reconcileSet(
   stored: readonly SwarmVolume[],
   handleWrite: Handle<WriteRequest>,
 ): KeyOutcome {
-  const reported = withRunWishes(round, stored).map((volume) => takeResults(round, volume))
+  const asked = withRunWishes(round, stored)
+  const reported = asked.map((volume) => takeResults(round, volume))
   const rewinds = Map.groupBy(
     advanceRounds(round, reported),
     (volume) => stateOf(volume).rewind?.id,
@@ -67,6 +69,7 @@ function reconcileSet(
     .map((volume) => issueJobs(round, thin(round, noteRelease(round, volume))))
   const changes: readonly Change[] = [
     ...advanced.flatMap((each) => each.changes ?? []),
+    ...failRuns(round, asked, volumes),
     ...volumes
       .filter((volume) => !isEqual(volume, round.view.volumes.get(volume.id)))
       .map((volume) => storeVolume(round.view, volume)),
@@ -84,7 +87,9 @@ function withRunWishes(round: Round, volumes: readonly SwarmVolume[]): readonly 
     [...view.tasks.by('run', 'held')].flatMap((task) => listUncovered(view, task)),
   )
   const isDue = !volumes.some((volume) => isAwaited(volume) || isRewinding(volume))
-  return volumes.map((each) => (isDue && uncovered.has(each) ? withWish(each, 'job', round) : each))
+  return volumes.map((each) =>
+    isDue && uncovered.has(each) ? withWish(each, 'job', round, { isRequired: true }) : each,
+  )
 }
 
 /** The time that a deployment gets to start its services begins when its wait ends. */

@@ -221,31 +221,23 @@ describe('new tasks', () => {
   test.each<['slow' | 'broken', Step, number]>([
     ['slow', 'prepare on n1', 31],
     ['slow', 'hold on n1', 11],
-    ['slow', 'save on n1', 16],
     ['broken', 'prepare on n1', 0],
     ['broken', 'save on n1', 0],
-  ])('start in spite of a %s %s after %i s, and other volumes get theirs', (how, step, seconds) => {
-    const swarm = newSpreadSwarm()
+  ])(
+    'get a backup in place of a %s %s after %i s, and other volumes get theirs',
+    (how, step, seconds) => {
+      const swarm = newSpreadSwarm()
 
-    swarm[how].add(step)
-    swarm.deploy('v2', TWO)
-    swarm.pass(seconds * SECOND_MS)
+      swarm[how].add(step)
+      swarm.deploy('v2', TWO)
+      swarm.pass(seconds * SECOND_MS)
 
-    expect(swarm.starts).toHaveLength(2)
-    expect([listCauses(swarm), listCauses(swarm, 'files')]).toEqual([[], ['deployment']])
-  })
-
-  test('do not wait for a home that is down, if no mirror can take over', () => {
-    const swarm = newSwarm(WEB)
-    swarm.turn('n2', 'down')
-    swarm.turn('n1', 'down')
-
-    swarm.deploy('v2', WEB)
-    swarm.pass(11 * SECOND_MS)
-
-    expect(swarm.starts.at(-1)).toBe('web v2 on v1')
-    expect(swarm.state().error).toBe('its home n1 is not up')
-  })
+      expect(swarm.starts).toHaveLength(2)
+      const [own, other] = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
+      expect([swarm.read(own?.backupId), swarm.read(other?.id, 'files')]).toEqual(['v1', 'v1'])
+      expect(own).toMatchObject({ id: other?.id, cause: 'deployment', isApart: true })
+    },
+  )
 
   test('wait for a checkpoint from the mirror that is taking over', () => {
     const swarm = newSwarm()
@@ -290,8 +282,9 @@ describe('new tasks', () => {
     expect(backups.slice(-2).map(({ isAwaited }) => isAwaited)).toEqual([true, false])
   })
 
-  test('start once that backup has its snapshot, even if its repository stays locked', () => {
+  test('start once that backup has its snapshot, if its loss is accepted', () => {
     const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+    swarm.accepted = ['data']
     swarm.held.add('backup')
     swarm.deploy('v2')
     swarm.pass(SECOND_MS)
@@ -309,6 +302,7 @@ describe('new tasks', () => {
   /** Returns a swarm that deploys v3 while it sends the backup from before v2. */
   function deployTwice(bytes: number): CheckpointSwarm {
     const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+    swarm.accepted = ['data']
     swarm.held.add('backup')
     swarm.deploy('v2')
     swarm.pass(SECOND_MS)
@@ -409,7 +403,8 @@ describe('a volume whose backup stops its tasks', () => {
     swarm.deploy('v2', WEB)
     swarm.pass(4 * MINUTE_MS)
 
-    expect([swarm.starts, listCauses(swarm)]).toEqual([['web v2 on v1'], []])
+    expect([swarm.starts, listCauses(swarm)]).toEqual([[], []])
+    expect([swarm.running('shop_db').length, swarm.running('shop_web').length]).toEqual([1, 1])
   })
 
   test.each([

@@ -4,7 +4,8 @@
  *     prepare ──▶ hold ──▶ save ──▶ fetch
  *
  * The volumes go through the first two steps together, so at some instant all of their writes are
- * held. A volume that fails leaves the round, and the others go on. `jobs.ts` gives out the jobs.
+ * held. A volume that fails leaves the round, and the others go on. `failures.ts` says what follows
+ * for it, and `jobs.ts` gives out the jobs.
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import {
@@ -13,8 +14,10 @@ import {
   type CheckpointResult,
   type CheckpointRound,
   type CheckpointStep,
+  type CheckpointWish,
   emptyCheckpoint,
   emptyCheckpointRound,
+  emptyCheckpointWish,
 } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -23,6 +26,7 @@ import { getOrigin } from '../model/checkpoints/origin.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
+  type CheckpointMethod,
   findObstacle,
   getMethod,
   keepsCheckpoints,
@@ -32,13 +36,14 @@ import {
   withState,
 } from '../model/checkpoints/sets.ts'
 import { getState } from '../model/task.ts'
-import { isHomeLost, isNodeUp, listVolumeTasks } from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeLost, isNodeUp, listVolumeTasks } from '../model/volumes/homes.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { abandonOperation, beginOperation } from '../volumes/operations.ts'
 import { planBackup } from '../volumes/schedule.ts'
 import type { Moment } from '../volumes/step.ts'
+import { isAtStake, precedesTasks, withoutPoint } from './failures.ts'
 
 type Volumes = readonly SwarmVolume[]
 
@@ -51,7 +56,7 @@ const LIMITS_MS: Partial<Record<CheckpointStep, number>> = {
   prepare: 30 * SECOND_MS,
   hold: 10 * SECOND_MS,
 }
-/** Once the instant is fixed, tasks wait only this long for the checkpoint to reach both nodes. */
+/** Once the instant is fixed, tasks wait only this long for the mirror, and for a point that is not required. */
 const SAVE_MS = 15 * SECOND_MS
 /** Tasks wait this long for a backup to take its snapshot. */
 const SNAPSHOT_MS = 60 * SECOND_MS
@@ -61,19 +66,39 @@ const PROBE_MS = 180 * SECOND_MS
 const SEND_MS = 10 * MINUTE_MS
 /** After a backup that stops tasks, new tasks wait this long for the stopped ones to run again. */
 const RESUME_MS = 60 * SECOND_MS
+/** A point gets the strongest cause of those who wait for it. */
+const CAUSES: readonly CheckpointCause[] = ['request', 'job', 'rollback', 'deployment', 'rewind']
 
 /** Asks for a checkpoint. One will do for all that is asked before its tasks may start. */
 export function withWish(
   volume: SwarmVolume,
   cause: CheckpointCause,
   { now, wallMs }: Pick<Moment, 'now' | 'wallMs'>,
-  pointId = '',
+  {
+    pointId = '',
+    isRequired = false,
+  }: Partial<Pick<CheckpointWish, 'pointId' | 'isRequired'>> = {},
 ): SwarmVolume {
-  const { wish } = stateOf(volume)
-  if (pointId !== '' && hasBegun(volume, pointId)) return volume
-  const isStronger = cause === 'rewind' || (cause === 'deployment' && wish?.cause !== 'rewind')
-  const next = wish ?? { cause, sinceMs: now, asOfWallMs: wallMs, pointId }
-  return withState(volume, { wish: isStronger ? { ...next, cause, pointId } : next })
+  const { wish, round } = stateOf(volume)
+  if (pointId !== '' && hasBegun(volume, pointId))
+    return round?.isAwaited && isRequired
+      ? withState(volume, { round: { ...round, isRequired } })
+      : volume
+  const next = wish ?? { ...emptyCheckpointWish, cause, sinceMs: now, asOfWallMs: wallMs }
+  const isStronger = CAUSES.indexOf(cause) >= CAUSES.indexOf(next.cause)
+  // A rewind in place needs a checkpoint, so no backup may stand in.
+  const failure = cause === 'rewind' ? '' : next.failure
+  const own = isStronger && { cause, pointId, failure }
+  return withState(volume, { wish: { ...next, ...own, isRequired: isRequired || next.isRequired } })
+}
+
+/** Lets the tasks that wait now start even if the volume gets no point. */
+export function withWaiver(volume: SwarmVolume): SwarmVolume {
+  const { wish, round } = stateOf(volume)
+  return withState(volume, {
+    wish: wish && { ...wish, isRequired: false },
+    round: round && { ...round, isRequired: false },
+  })
 }
 
 /** Returns the id of the point for which the tasks of a deployment still wait. */
@@ -85,7 +110,9 @@ export function findAwaitedId(volume: SwarmVolume): string | undefined {
 
 function hasBegun(volume: SwarmVolume, id: string): boolean {
   const { points, round } = stateOf(volume)
-  return [...points, round?.point].some((point) => point?.id === id)
+  return (
+    round?.point?.id === id || points.some((point) => point.id === id && point.cause !== 'period')
+  )
 }
 
 export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
@@ -111,13 +138,14 @@ export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
 
 /** Takes in the result of the home's job for the round's step. */
 export function withRoundResult(
-  { now }: Moment,
+  moment: Moment,
   volume: SwarmVolume,
   { error, isApart }: CheckpointResult,
 ): SwarmVolume {
+  const { now } = moment
   const { round, points } = stateOf(volume)
   if (round?.point === undefined) return volume
-  if (error !== '') return end(volume, error)
+  if (error !== '') return fail(moment, volume, error)
   if (round.step !== 'save') return withState(volume, { round: { ...round, isStepDone: true } })
   const point = {
     ...round.point,
@@ -139,6 +167,20 @@ function withStep(
 
 function end(volume: SwarmVolume, error: string = stateOf(volume).error): SwarmVolume {
   return withState(release(volume), { round: undefined, error })
+}
+
+/** Ends a round without its point. With `triesAgain`, the next way is another checkpoint. */
+function fail(moment: Moment, volume: SwarmVolume, error: string, triesAgain = false): SwarmVolume {
+  const { round, wish } = stateOf(volume)
+  const ended = withState(volume, { round: undefined, error })
+  if (!round?.isAwaited || round.point === undefined) return ended
+  const { isRequired, failure, step, point } = round
+  const { cause, asOfWallMs: wallMs, id: pointId } = point
+  if (step === 'backup' || !precedesTasks(cause) || wish?.cause === 'rewind')
+    return withoutPoint(moment, ended, { cause, isRequired, failure }, error)
+  const again = withWish(ended, cause, { now: moment.now, wallMs }, { pointId, isRequired })
+  const next = stateOf(again).wish
+  return triesAgain ? again : withState(again, { wish: next && { ...next, failure: error } })
 }
 
 /** Lets the tasks that wait for the round start. */
@@ -167,13 +209,14 @@ function endIfOver(moment: Moment, volume: SwarmVolume): SwarmVolume {
   if (step === 'fetch')
     return !round.isAwaited || isLate || !awaitsMirror(view, volume, point) ? end(volume) : volume
   const obstacle = volume.epoch === round.epoch ? findObstacle(view, volume) : 'it has moved'
-  if (obstacle !== undefined || !wantsCheckpoints(view, volume)) return end(volume, obstacle)
+  if (obstacle !== undefined || !wantsCheckpoints(view, volume))
+    return fail(moment, volume, obstacle ?? stateOf(volume).error, true)
   if (!round.isStepDone && now >= stepMs + (LIMITS_MS[step] ?? Infinity))
-    return end(volume, 'its home was too slow')
+    return fail(moment, volume, 'its home was too slow')
   // A regular checkpoint from after a deployment's request would be taken for that of the new code.
   const isInWay = step !== 'save' || now >= (wish?.sinceMs ?? 0) + BUSY_MS / 2
   if (wish !== undefined && point.cause === 'period' && isInWay) return end(volume)
-  return step === 'save' && isLate ? release(volume) : volume
+  return step === 'save' && isLate && !round.isRequired ? release(volume) : volume
 }
 
 function isForRewind(volume: SwarmVolume, { cause }: Checkpoint): boolean {
@@ -192,7 +235,7 @@ function awaitsMirror(view: View, volume: SwarmVolume, { id }: Checkpoint): bool
   )
 }
 
-/** Tasks wait for a backup's snapshot, because a later one would have their writes. */
+/** Tasks wait at least for a backup's snapshot, because a later one would have their writes. */
 function followBackup(
   moment: Moment,
   volume: SwarmVolume,
@@ -208,18 +251,26 @@ function followBackup(
       const limitMs = hindrance === '' ? PROBE_MS : SNAPSHOT_MS
       return operation.phase !== 'preparing' || now < round.stepMs + limitMs
         ? volume
-        : end(abandonOperation(moment, volume), hindrance || 'its backup was too slow')
+        : fail(moment, abandonOperation(moment, volume), hindrance || 'its backup was too slow')
     }
     const isTaken = jobs.some(
       ({ kind, report }) => kind === 'backup' && (report?.hasInstant || report?.bytes),
     )
-    if (isTaken) return release(volume)
-    return now < round.stepMs + SNAPSHOT_MS ? volume : end(volume, 'its backup was too slow')
+    if (isTaken && !round.isRequired) return release(volume)
+    const isSent = jobs.some(({ kind, report }) => kind === 'backup' && report?.bytes)
+    const limitMs = round.isRequired ? PROBE_MS : SNAPSHOT_MS
+    return isSent || now < round.stepMs + (isTaken ? SEND_MS : limitMs)
+      ? volume
+      : fail(moment, volume, hindrance || 'its backup was too slow')
   }
   const outcome = volume.outcomes.find(({ id }) => id === round.operationId)
   if (outcome && !isRewinding(volume) && isResuming(moment, volume, outcome)) return volume
-  if (!outcome?.snapshot || outcome.error) return end(volume, outcome?.error || 'it was busy')
-  const points = [...stateOf(volume).points, { ...point, backupId: outcome.snapshot }]
+  if (!outcome?.snapshot || outcome.error)
+    return fail(moment, volume, outcome?.error || 'it was busy')
+  // The checkpoint that was given up may have been saved after all, and its nodes must delete it later.
+  const { nodeIds = [] } = stateOf(volume).points.find(({ id }) => id === point.id) ?? {}
+  const others = stateOf(volume).points.filter(({ id }) => id !== point.id)
+  const points = [...others, { ...point, nodeIds, backupId: outcome.snapshot }]
   return end(withState(volume, { points }), volume.hasBlockFile ? undefined : '')
 }
 
@@ -245,15 +296,18 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
     const isBusy =
       round !== undefined ||
       (isRewinding(volume) && wish?.cause !== 'rewind') ||
-      (getMethod(view, volume) === 'backup' && operation?.cause === 'request')
+      (getWay(view, volume) === 'backup' &&
+        (operation?.cause === 'request' ||
+          (wish?.isRequired && operation && operation.kind !== 'backup')))
     return findObstacle(view, volume) ?? (isBusy ? 'it was busy' : undefined)
   }
   const wished = volumes.filter((volume) => stateOf(volume).wish !== undefined)
   const mayWait = (volume: SwarmVolume): boolean =>
     now < (stateOf(volume).wish?.sinceMs ?? 0) + getPatienceMs(view, volume) &&
-    (!isHomeLost(view, volume) || hasCompleteMirror(volume))
+    (!isHomeLost(view, volume) ||
+      (hasCompleteMirror(volume) && !isNodeLost(view, volume.mirror?.nodeId ?? '')))
   if (wished.some((volume) => findDelay(volume) !== undefined && mayWait(volume))) return volumes
-  const takers = wished.filter((each) => !findDelay(each) && getMethod(view, each) === 'checkpoint')
+  const takers = wished.filter((each) => !findDelay(each) && getWay(view, each) === 'checkpoint')
   const commonId = newCheckpointId(moment.wallMs, moment.random)
   return volumes.map((stored) => {
     const { wish } = stateOf(stored)
@@ -265,11 +319,18 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
     const { cause, asOfWallMs } = wish
     const isApart = earlier.length > 0
     const point = { ...newPoint(moment, id, volume, members), cause, asOfWallMs, isApart }
-    if (takers.includes(stored)) return begin(moment, volume, point, takers.length === 1)
+    if (takers.includes(stored))
+      return begin(moment, volume, point, takers.length === 1, wish.isRequired)
     const delay = findDelay(stored)
-    const begun = delay ?? (getMethod(view, volume) === 'none' ? '' : backUp(moment, volume, point))
-    return typeof begun === 'string' ? withState(volume, { error: begun, coveredMs: now }) : begun
+    if (getMethod(view, volume) === 'none') return withState(volume, { error: '', coveredMs: now })
+    const begun = delay ?? backUp(moment, volume, point, wish)
+    return typeof begun === 'string' ? withoutPoint(moment, volume, wish, begun) : begun
   })
+}
+
+function getWay(view: View, volume: SwarmVolume): CheckpointMethod {
+  const method = getMethod(view, volume)
+  return method === 'checkpoint' && stateOf(volume).wish?.failure ? 'backup' : method
 }
 
 /** Returns whether a backup is in the way that must not give way: a user or a point needs it. */
@@ -277,13 +338,21 @@ function isSending(view: View, volume: SwarmVolume): boolean {
   const { operation } = volume
   return (
     stateOf(volume).round?.step === 'backup' ||
-    (getMethod(view, volume) === 'backup' &&
+    (getWay(view, volume) === 'backup' &&
       operation?.kind === 'backup' &&
       operation.cause === 'request')
   )
 }
 
 function getPatienceMs(view: View, volume: SwarmVolume): number {
+  const { wish } = stateOf(volume)
+  if (
+    wish?.isRequired &&
+    wish.cause !== 'rewind' &&
+    isAtStake(view, volume) &&
+    !isSending(view, volume)
+  )
+    return volume.operation !== undefined || isRewinding(volume) ? SEND_MS : PROBE_MS
   // The tasks of a rewind have stopped already.
   if (!isSending(view, volume) || isRewinding(volume)) return BUSY_MS
   const isStuck = volume.jobs.some(({ isOfOperation, report }) => isOfOperation && !report?.bytes)
@@ -327,28 +396,33 @@ function begin(
   volume: SwarmVolume,
   point: Checkpoint,
   isAlone: boolean,
+  isRequired = false,
 ): SwarmVolume {
   const { epoch } = volume
   const isAwaited = point.cause !== 'period'
   const begun = { point, stepMs: now, epoch, isAlone, isAwaited, setKey: getSetKey(volume) }
-  const round = { ...emptyCheckpointRound, ...begun }
+  const round = { ...emptyCheckpointRound, ...begun, isRequired }
   return withState(volume, { round, nextMs: now + CHECKPOINT_EVERY_MS })
 }
 
 /** A scheduled backup that is under way gives way, because its snapshot is older. */
-function backUp(moment: Moment, stored: SwarmVolume, point: Checkpoint): SwarmVolume | string {
+function backUp(
+  moment: Moment,
+  stored: SwarmVolume,
+  point: Checkpoint,
+  wish: CheckpointWish,
+): SwarmVolume | string {
   const { view, now } = moment
   const own = stored.settings?.backup
-  if (own === undefined) return 'it has no backups'
+  if (own === undefined) return 'it has no repository for backups'
   // Files that were read while they changed cannot go back in place, whatever a command has dumped.
   const stop = stopsForPoints(view, stored)
   const backup = { ...own, stop, command: stop ? [] : own.command }
   // An operation cannot take the place of another one in the same change.
-  if (stored.operation?.kind === 'backup') {
-    const { cause, asOfWallMs, id: pointId } = point
-    const wish = { cause, sinceMs: now, asOfWallMs, pointId }
-    return withState(abandonOperation(moment, stored), { wish })
-  }
+  if (stored.operation?.kind === 'backup')
+    return withState(abandonOperation(moment, stored), {
+      wish: { ...wish, sinceMs: now, pointId: point.id },
+    })
   const plan = planBackup(view, withState(stored, { rewind: undefined }), backup)
   if (typeof plan === 'string') return plan
   const [volume = stored] = beginOperation(moment, [stored], () => ({ ...plan, cause: 'schedule' }))
@@ -358,6 +432,8 @@ function backUp(moment: Moment, stored: SwarmVolume, point: Checkpoint): SwarmVo
     step: 'backup',
     stepMs: now,
     isAwaited: true,
+    isRequired: wish.isRequired,
+    failure: wish.failure,
     operationId: volume.operation?.id ?? '',
   }
   return withState(volume, { round })

@@ -9,13 +9,16 @@
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
+import { newMessage } from '../../rules/reasons/codes.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
+import { findRefusal } from '../model/checkpoints/refusal.ts'
 import { isAwaited, listReachable } from '../model/checkpoints/sets.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
 import { findService } from '../model/named-service.ts'
 import { matchesPlacement, newDirtyTest } from '../model/outdated-task.ts'
 import { CHECKPOINT_WAIT, isWaiting, listAwaited } from '../model/start-order.ts'
 import { getState, isOfOldIteration } from '../model/task.ts'
+import { findCurrentStatus, isRollback, isUnderWay } from '../model/update-status.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { mayStart } from './global.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
@@ -91,9 +94,21 @@ function reconcileKey(round: Round, service: Service): KeyOutcome {
     .map((dependency) => dependency.service)
   const isSaving =
     waitsFor.includes(CHECKPOINT_WAIT) && listReachable(round.view, service).some(isAwaited)
+  const refusal = findRefusal(round.view, service)
+  if (refusal !== undefined) return pause(service, refusal)
   const names = isSaving ? [...unmet, CHECKPOINT_WAIT] : unmet
   if (String(names) === String(waitsFor)) return NOTHING
   const object = { ...service, waitsFor: names }
+  return { changes: [{ kind: 'update', table: 'services', object }] }
+}
+
+/** Docker's clients see no verdict, but they show why an update has paused. */
+function pause(service: Service, refusal: string): KeyOutcome {
+  const status = findCurrentStatus(service)
+  if (status === undefined || !isUnderWay(status)) return NOTHING
+  const said = newMessage(`update paused: ${refusal}`, ['awaits-dependencies'])
+  const state = isRollback(status) ? 'rollback-paused' : 'paused'
+  const object: Service = { ...service, updateStatus: { ...status, state, ...said } }
   return { changes: [{ kind: 'update', table: 'services', object }] }
 }
 

@@ -16,6 +16,7 @@ import {
 } from '../../proto/gen/verification.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
+import { isRefused } from '../model/checkpoints/refusal.ts'
 import { isFollowedUpdate } from '../model/following/tag-failures.ts'
 import { findTagSettings } from '../model/following/tag-settings.ts'
 import { rerunsInRollback } from '../model/history/one-time.ts'
@@ -130,7 +131,9 @@ function openForStack(
   const [last] = listRevisions(before, current.name)
   const prior = last?.verification
   const unproven = request && findUnproven(write, prior)
-  if (current.id === last?.id && (!unproven || prior?.state === 'open')) return undefined
+  const isRetry = listStackServices(before, current.name).some((each) => isRefused(before, each))
+  if (current.id === last?.id && !isRetry && (!unproven || prior?.state === 'open'))
+    return undefined
   const [were, services] = [before, after].map((view) => listStackServices(view, current.name))
   const changed = (services ?? []).filter(
     (each) =>
@@ -305,6 +308,7 @@ function isChanged({ before, after }: Write, service: Service): boolean {
   const old = before.services.get(service.id)
   return (
     old === undefined ||
+    isRefused(before, old) ||
     replacesTasks(old, service) ||
     !isEqual(listRoutes(before, old.spec), listRoutes(after, service.spec))
   )

@@ -59,7 +59,6 @@ const ProtectionJson = object(
   },
   {
     API: about(text, 'the URL at which the API is open to the internet; absent for one stack'),
-    Warnings: about(texts, 'the volumes that have no point from before their last deployment'),
   },
 )
 

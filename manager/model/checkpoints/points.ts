@@ -40,7 +40,7 @@ export function findSourcePoint(
 ): Checkpoint | undefined {
   return backupId === ''
     ? findPointById(volume, checkpointId)
-    : stateOf(volume).points.find((point) => point.backupId === backupId)
+    : stateOf(volume).points.findLast((point) => point.backupId === backupId)
 }
 
 export function hasPoint(volume: SwarmVolume, id: string, nodeId: string): boolean {

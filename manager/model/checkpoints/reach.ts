@@ -1,14 +1,18 @@
 /** Says in words which points a volume gets, and what is wrong with them. */
 import { MINUTE_MS } from '../../../lib/clock.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
+import { nameOf } from '../../../proto/object-name.ts'
+import { CHECKPOINT_EVERY_MS, getSetKey } from '../../../rules/data/checkpoints.ts'
 import type { View } from '../../store/view.ts'
 import { isProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
-import { nameOfNodeId } from '../volumes/homes.ts'
+import { listStackServices } from '../stacks.ts'
+import { listUserServices, nameOfNodeId } from '../volumes/homes.ts'
 import { formatReach } from '../volumes/outlook.ts'
 import { isStated, isWithheld } from '../volumes/stated-settings.ts'
 import { listPoints } from './points.ts'
+import { describeLack, isRefused } from './refusal.ts'
 import { describeRewinding } from './rewinding.ts'
 import { getMethod, keepsCheckpoints, stateOf, stopsForPoints, wantsCheckpoints } from './sets.ts'
 
@@ -60,6 +64,16 @@ export function listCheckpointProblems(
         stopsTasks: true,
       },
     ]
+  const [refused] = listRefusedServices(view, volume)
+  if (refused !== undefined)
+    return [
+      {
+        severity: 'problem',
+        message: `the new tasks of service ${nameOf(refused)} do not start, because ${describeLack(volume, stateOf(volume).refusal)}`,
+        advice: `remove the cause and repeat the change, or repeat it with --accept-loss ${name}`,
+        stopsTasks: false,
+      },
+    ]
   if (users.length === 0 || !wantsCheckpoints(view, volume)) return []
   const warn = (message: string): CheckpointProblem => ({
     severity: 'warning',
@@ -75,6 +89,15 @@ export function listCheckpointProblems(
   return failure && recent.every(({ nodeIds }) => nodeIds.length < 2)
     ? [warn(`the newest checkpoints of volume ${name} are only on its home: ${failure.error}`)]
     : []
+}
+
+function listRefusedServices(view: View, volume: SwarmVolume): readonly Service[] {
+  if (stateOf(volume).refusal === '') return []
+  const services = [
+    ...listUserServices(view, [volume]),
+    ...listStackServices(view, getSetKey(volume)),
+  ]
+  return services.filter((service) => isRefused(view, service))
 }
 
 function findLack(view: View, volume: SwarmVolume): string {

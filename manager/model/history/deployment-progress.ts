@@ -8,6 +8,7 @@ import type { Canary, Service, Stack, Task } from '../../../proto/gen/objects.ts
 import type { Verification } from '../../../proto/gen/verification.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
+import { findRefusal } from '../checkpoints/refusal.ts'
 import { listReachable, stateOf } from '../checkpoints/sets.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.ts'
@@ -139,6 +140,10 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   // A deployment only stores a scheduled job. Its last run may be that of an earlier commit.
   if (isScheduled(service)) return DONE
   const status = findCurrentStatus(service)
+  const refusal = findRefusal(view, service)
+  // A second rollback of one service would have no spec to return to.
+  const way = isRollback(status) && service.verification === run ? " (use 'service update')" : ''
+  if (refusal !== undefined) return { kind: 'failed', text: `was not started: ${refusal}${way}` }
   if (isPaused(status))
     return hasReason(status, 'paused-on-request')
       ? { kind: 'held', text: 'has a paused update' }

@@ -10,6 +10,7 @@ import {
 } from '../../../proto/gen/objects.ts'
 import { nameOf, nameOfSpec } from '../../../proto/object-name.ts'
 import { nameKey } from '../../store/schema.ts'
+import { isRefused } from '../checkpoints/refusal.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
 import { isStillFailed, judgeService, type Moment } from './result.ts'
@@ -31,9 +32,17 @@ export function listStackHistory(at: Moment, name: string): readonly Revision[] 
 
 /** Returns the number of the revision that a rollback restores, or undefined if there is none. */
 export function findRollbackTarget(at: Moment, name: string): number | undefined {
+  // A rollback that got no point has not happened yet, so the next one repeats it.
+  const [current] = listRevisions(at.view, name)
+  const services = listStackServices(at.view, name)
+  if (
+    current?.verification?.change === 'rollback' &&
+    services.some((each) => isRefused(at.view, each))
+  )
+    return current.revision
   // If a change outside of a deployment broke the stack, the newest revision repairs it.
   const changed = new Set(listChangedSince(at.view, name))
-  const isBrokenSince = listStackServices(at.view, name).some(
+  const isBrokenSince = services.some(
     (service) => changed.has(nameOf(service)) && judgeService(at, service) !== 'succeeded',
   )
   return findLastGood(listStackHistory(at, name).slice(isBrokenSince ? 0 : 1))?.number

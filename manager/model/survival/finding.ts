@@ -35,7 +35,6 @@ export type Finding = {
   readonly weakness?: Weakness | undefined
   readonly pending?: string | undefined
   readonly note?: string
-  readonly warnings?: readonly string[]
 }
 
 export const ADD_HOST = 'tsswarm machine add HOST'

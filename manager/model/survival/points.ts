@@ -1,9 +1,8 @@
 /** Says in the table of protection how far back the checkpoints reach, or why a volume has none. */
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getSetKey } from '../../../rules/data/checkpoints.ts'
-import { describeMissedPoint } from '../checkpoints/missed.ts'
 import { describePoints, findReachMs } from '../checkpoints/reach.ts'
-import { getMethod, listSet, stateOf } from '../checkpoints/sets.ts'
+import { getMethod, listSet } from '../checkpoints/sets.ts'
 import { isProduction } from '../production.ts'
 import { formatReach } from '../volumes/outlook.ts'
 import { isStated, isWithheld } from '../volumes/stated-settings.ts'
@@ -27,12 +26,6 @@ export function judgePoints(survey: Survey, volume: SwarmVolume): Finding {
   const key = getSetKey(volume)
   const set = listSet(view, key)
   survey.spend(set.length)
-  const warnings = set.flatMap((each) => {
-    const times = { atWallMs: stateOf(each).deployedWallMs, wallMs: sight.wallMs }
-    return describeMissedPoint(view, each, { ...times, subject: 'the last deployment' }) ?? []
-  })
-  if (warnings.length > 0 && getMethod(view, volume) !== 'none')
-    return { warnings, note: warnings.map((text) => `V${text.slice(1)}.`).join(' ') }
   const isCovered = (each: SwarmVolume): boolean => getMethod(view, each) === 'checkpoint'
   if (!isCovered(volume) || key.startsWith('/'))
     return { note: `Volume ${volume.name} ${describePoints(view, volume, sight.wallMs)}.` }

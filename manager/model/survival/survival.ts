@@ -62,7 +62,6 @@ export function judgeServices(
   passOn(judged)
   const shown = sorted.flatMap(({ id }) => judged.get(id) ?? [])
   const all = shown.flatMap(({ findings }) => findings)
-  const Warnings = [...new Set(all.flatMap(({ warnings }) => warnings ?? []))]
   return {
     Production: isProduction(view),
     Services: shown.map(toRow),
@@ -70,7 +69,6 @@ export function judgeServices(
     Weaknesses: listWeaknesses(shown),
     Pending: [...new Set(all.flatMap(({ pending }) => pending ?? []))],
     Notes: [...new Set(all.flatMap(({ note }) => note ?? []))],
-    ...(Warnings.length > 0 && { Warnings }),
   }
 }
 

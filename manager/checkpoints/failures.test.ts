@@ -1,0 +1,207 @@
+/** Tests what happens to new tasks if a volume gets neither a checkpoint nor a backup. */
+import { describe, expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { emptyStackRollback } from '../../proto/gen/control.ts'
+import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
+import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
+import { getScheduleStatus } from '../model/schedules/runs.ts'
+import { listRevisions } from '../model/stacks.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+
+const SHOP: Services = { db: {}, migrate: { mode: 'job' } }
+const VERDICT = /volume data got no point .*n1: no room.*no route.*--accept-loss data/
+
+function open(services: Services = { db: {} }, repository = '/b'): CheckpointSwarm {
+  const swarm = new CheckpointSwarm().protect(repository).open(services)
+  if ('migrate' in services) swarm.exit('shop_migrate', 'complete')
+  swarm.pass(MINUTE_MS)
+  return swarm
+}
+
+function spoil(swarm: CheckpointSwarm): CheckpointSwarm {
+  swarm.broken.add('prepare')
+  swarm.failing.set('backup', 'no route')
+  swarm.starts.length = 0
+  return swarm
+}
+
+function findVerdict({ view }: CheckpointSwarm, number: number) {
+  return listRevisions(view, 'shop').find(({ revision }) => revision === number)?.verification
+}
+
+function listProblems(swarm: CheckpointSwarm): readonly string[] {
+  return listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)
+    .filter(({ severity }) => severity === 'problem')
+    .map(({ message }) => message)
+}
+
+function rollBack(swarm: CheckpointSwarm): void {
+  swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop' } })
+  swarm.pass(MINUTE_MS)
+}
+
+describe('a deployment without a point', () => {
+  test.each([
+    ['/b', VERDICT],
+    ['', /n1: no room.*no repository.*--accept-loss data/],
+  ])('fails and leaves the old version running (repository "%s")', (repository, verdict) => {
+    const swarm = spoil(open(SHOP, repository))
+    const [old] = swarm.running('shop_db')
+
+    swarm.deploy('v2', SHOP)
+    swarm.pass(MINUTE_MS)
+    swarm.mend(10 * MINUTE_MS)
+
+    expect(findVerdict(swarm, 2)).toMatchObject({ state: 'failed', rollbackRevision: 3 })
+    expect(findVerdict(swarm, 2)?.reason).toMatch(verdict)
+    expect([swarm.starts, swarm.running('shop_db')[0]?.id]).toEqual([[], old?.id])
+  })
+
+  test('goes on if the loss is accepted, and the next one asks again', () => {
+    const swarm = spoil(open())
+    swarm.deploy('v2')
+    swarm.pass(MINUTE_MS)
+
+    swarm.accepted = ['data']
+    swarm.deploy('v2')
+    swarm.pass(MINUTE_MS)
+    swarm.accepted = ['other']
+    swarm.deploy('v3')
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.starts).toEqual(['db v2 on v1'])
+  })
+
+  test.each([
+    ['checkpoint', (swarm: CheckpointSwarm) => swarm.slow.add('save')],
+    ['backup', (swarm: CheckpointSwarm) => swarm.broken.add('prepare') && swarm.held.add('backup')],
+  ])('waits for the end of its %s, which may still fail', (kind, delay) => {
+    const swarm = open()
+    delay(swarm)
+    swarm.deploy('v2')
+    swarm.pass(SECOND_MS)
+    for (const order of swarm.orders('n1').orders.filter((each) => each.kind === 'backup'))
+      swarm.finish('n1', order, { state: 'running', hasInstant: true, bytes: 1 })
+
+    swarm.pass(20 * MINUTE_MS)
+    expect(swarm.starts).toEqual([])
+    swarm.mend(MINUTE_MS)
+
+    const point = swarm.state().points.find(({ cause }) => cause === 'deployment')
+    expect([swarm.starts, point?.backupId !== '']).toEqual([['db v2 on v1'], kind === 'backup'])
+  })
+
+  test('fails at once while the home is down, and the flag lets a repair through', () => {
+    const services: Services = { db: { image: 'v1' }, web: { mounts: [] } }
+    const swarm = open(services)
+    swarm.turn('n2', 'down')
+    swarm.turn('n1', 'down')
+    swarm.pass(MINUTE_MS)
+
+    swarm.deploy('v2', services)
+    swarm.pass(SECOND_MS)
+    expect(findVerdict(swarm, 2)?.reason).toMatch(/its home n1 is not up.*--accept-loss data/)
+    swarm.accepted = ['data']
+    swarm.deploy('v2', services)
+    swarm.pass(11 * SECOND_MS)
+
+    expect(swarm.starts.filter((each) => each.includes('v2'))).toEqual(['web v2 on v1'])
+  })
+
+  test('is not held up by a volume that no service uses any more', () => {
+    const swarm = spoil(open({ db: {}, web: { mounts: [] } }))
+
+    swarm.deploy('v2', { web: { mounts: [] } })
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.starts).toEqual(['web v2 on v1'])
+  })
+})
+
+describe('a refused change that is not rolled back', () => {
+  /** Returns a swarm whose stack was removed, and whose new deployment finds the old data. */
+  function redeploy(): CheckpointSwarm {
+    const swarm = open()
+    swarm.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })
+    swarm.pass(MINUTE_MS)
+    spoil(swarm).deploy('v2')
+    swarm.pass(MINUTE_MS)
+    return swarm
+  }
+
+  test('is a problem, and starts neither by itself nor by a scaling', () => {
+    const swarm = redeploy()
+    swarm.deploy('v2', { db: { replicas: 2 } })
+    swarm.pass(MINUTE_MS)
+    swarm.mend(10 * MINUTE_MS)
+
+    expect(swarm.starts).toEqual([])
+    expect(listProblems(swarm)).toEqual([expect.stringMatching(/shop_db do not start.*no route/)])
+  })
+
+  test('gets a new try and a new verdict if it is repeated', () => {
+    const swarm = redeploy()
+    swarm.mend(10 * MINUTE_MS)
+
+    swarm.deploy('v2')
+    swarm.pass(MINUTE_MS)
+
+    expect([swarm.starts, listProblems(swarm)]).toEqual([['db v2 on v1'], []])
+    expect(findVerdict(swarm, 2)?.state).toBe('passed')
+  })
+})
+
+test("the update of one service is rolled back, with a status that Docker's client shows", () => {
+  const swarm = spoil(open())
+
+  swarm.updateImage('v2')
+  swarm.pass(MINUTE_MS)
+
+  const { spec, updateStatus } = swarm.service('shop_db')
+  expect([swarm.starts, spec?.task?.container?.image]).toEqual([[], 'v1'])
+  expect(updateStatus?.message).toMatch(VERDICT)
+})
+
+test('a rollback by a user is refused, and its repetition has the same target', () => {
+  const swarm = open()
+  swarm.deploy('v2')
+  swarm.pass(MINUTE_MS)
+
+  rollBack(spoil(swarm))
+  expect([swarm.starts, swarm.service('shop_db').updateStatus?.state]).toEqual([[], 'paused'])
+  expect(findVerdict(swarm, 3)?.reason).toMatch(VERDICT)
+  swarm.accepted = ['data']
+  rollBack(swarm)
+
+  expect([swarm.starts, findVerdict(swarm, 3)?.state]).toEqual([['db v1 on v2'], 'passed'])
+})
+
+test('the automatic rollback to the last good version needs no point', () => {
+  const swarm = open()
+  swarm.deploy('v2')
+  swarm.pass(5 * SECOND_MS)
+
+  spoil(swarm).exit('shop_db')
+  swarm.pass(2 * MINUTE_MS)
+
+  expect(swarm.starts.at(-1)).toBe('db v1 on v2')
+})
+
+test('a scheduled run fails with the cause, and neither blocks the next one nor a run with the flag', () => {
+  const schedule = { ...emptyJobSchedule, cron: '0 * * * *' }
+  const swarm = spoil(open({ db: {}, report: { mode: 'job', spec: { schedule } } }))
+  const { id } = swarm.service('shop_report')
+
+  swarm.pass(HOUR_MS)
+  const run = defined(getScheduleStatus(swarm.service('shop_report')).runs[0], 'run')
+  expect([run.result, swarm.starts]).toEqual(['failed', []])
+  expect(run.reason).toMatch(VERDICT)
+  swarm.accepted = ['data']
+  swarm.send({ kind: 'serviceRun', serviceRun: { id } })
+  swarm.pass(MINUTE_MS)
+  swarm.exit('shop_report', 'complete')
+  swarm.mend(HOUR_MS)
+
+  expect(swarm.starts).toEqual(['report v1 on v1', 'report v1 on v1'])
+})
