@@ -13,6 +13,7 @@ import type { InitRequest, JoinRequest, KnownManager } from '../api/backend.ts'
 import type { HostRequest } from '../api/backup/swarm-backups.ts'
 import type { KeptLogs } from '../engine/logs/kept/kept-logs.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import type { ReleaseWish } from '../engine/runtime/volume-sharing.ts'
 import { defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
@@ -198,7 +199,7 @@ export class Node {
     options.runtime.volumeSharing?.connect({
       reach: (source) => reachHome(source, transportOf(defined(this.identity, 'an agent has one'))),
       findHome: (name) => this.#findHome(name),
-      release: (name) => this.#releaseVolume(name),
+      release: (name, wish) => this.#releaseVolume(name, wish),
     })
   }
 
@@ -793,12 +794,12 @@ export class Node {
   }
 
   /** Throws if the swarm may still need this node's volume of this name. */
-  async #releaseVolume(name: string): ReturnType<typeof releaseVolume> {
+  async #releaseVolume(name: string, wish: ReleaseWish): ReturnType<typeof releaseVolume> {
     await this.#membershipKnown.promise
     const { identity } = this
     if (this.#barrier) throw newUnasked(name, this.#barrier)
     if (identity === undefined || this.isRemoved) return undefined
-    return releaseVolume(name, this.#managersToAsk(identity), transportOf(identity))
+    return releaseVolume(name, this.#managersToAsk(identity), transportOf(identity), wish)
   }
 
   /**

@@ -155,7 +155,7 @@ export class ScriptedDaemon {
   readonly #folder: string
   readonly #server: Server
 
-  private constructor(answer: (asked: Asked) => Told) {
+  private constructor(answer: (asked: Asked) => Told | Promise<Told>) {
     this.#folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     this.host = `unix://${join(this.#folder, 'api.sock')}`
     const onRequest: RequestListener = async (request, response) => {
@@ -174,14 +174,14 @@ export class ScriptedDaemon {
         body: parseJson(Buffer.concat(chunks).toString()),
       }
       this.asked.push(asked)
-      const { status = 200, body } = answer(asked)
+      const { status = 200, body } = await answer(asked)
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
     this.#server = createServer(onRequest)
   }
 
-  static async start(answer: (asked: Asked) => Told): Promise<ScriptedDaemon> {
+  static async start(answer: (asked: Asked) => Told | Promise<Told>): Promise<ScriptedDaemon> {
     const daemon = new ScriptedDaemon(answer)
     await new Promise<void>((resolve) =>
       daemon.#server.listen(join(daemon.#folder, 'api.sock'), resolve),

@@ -61,6 +61,7 @@ const SECONDS = {
   'volume-checkpoints': 80,
   'volume-inodes': 50,
   'volume-plugins': 70,
+  'volume-room': 40,
 }
 /** These files run without other load, so they take the place of two. */
 const ALONE_SECONDS = {

@@ -5,12 +5,18 @@
 
 import { greetPlugin } from '../engine/plugins/client.ts'
 import type { LocalVolumes } from '../engine/runtime/node-stores.ts'
+import type { StoredData } from '../engine/runtime/volume-sharing.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { checkVolume, driverOf, type Volume, type VolumeRequest } from '../rules/volume-options.ts'
 
 export class TestVolumes implements LocalVolumes {
   readonly known: Map<string, Volume> = new Map()
   readonly marked: Set<string> = new Set()
+  stored: readonly StoredData[] = []
+
+  async listStored(): Promise<readonly StoredData[]> {
+    return this.stored
+  }
 
   async list(): Promise<readonly Volume[]> {
     return [...this.known.values()]

@@ -141,6 +141,7 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
     }),
     volumes: override(volumes, {
       list: async () => (may(caller, 'volume:read') ? volumes.list() : []),
+      listStored: async () => (may(caller, 'volume:read') && (await volumes.listStored?.())) || [],
       create: async (wanted) => {
         checkGrants(caller, listVolumeGrants(wanted.options), `create volume ${wanted.name}`)
         return volumes.create(wanted)

@@ -3,6 +3,7 @@ import { beforeEach, expect, test } from 'vitest'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { expectEngineReply } from '../../test/engine-checks.ts'
 import { newNodeImage } from '../../test/images.ts'
+import { TokenWorld } from '../../test/token-world.ts'
 
 let client: ApiClient
 
@@ -36,6 +37,33 @@ test('reports the sizes of images, containers and volumes', async () => {
     Volumes: [{ Name: 'data', UsageData: { Size: 4_096, RefCount: 0 } }],
     BuildCache: [],
   })
+})
+
+test('counts the reserved size of a volume, its other copies and its checkpoints', async () => {
+  client.backend.volumes.stored = [
+    { name: 'data', part: '', bytes: 1_000, isOld: false },
+    { name: 'data', part: 'old copy 1', bytes: 200, isOld: true },
+    { name: 'logs', part: 'mirror', bytes: 30, isOld: false },
+  ]
+
+  const reply = await client.ask('GET /system/df')
+  const { body } = await client.ask('GET /v1.52/system/df?type=volume')
+
+  expectEngineReply('GET /system/df', reply)
+  expect(body).toMatchObject({
+    Volumes: [{ Name: 'data' }, { Name: 'data (old copy 1)' }, { Name: 'logs (mirror)' }],
+    VolumeUsage: { TotalSize: 1_230, Reclaimable: 1_200 },
+  })
+})
+
+test('hides that data from a token that may not read volumes', async () => {
+  const world = new TokenWorld()
+  world.backend.volumes.stored = [{ name: 'logs', part: 'mirror', bytes: 30, isOld: false }]
+  await world.succeed('POST /tsswarm/v1/roles', { Name: 'images', Permissions: ['image:read'] })
+
+  const ask = await world.asNew({ Role: 'images' })
+
+  expect((await ask('GET /system/df')).body).toMatchObject({ Volumes: [] })
 })
 
 test('reports only the requested types', async () => {

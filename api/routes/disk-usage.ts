@@ -28,6 +28,9 @@ const API_VERSION_TYPES = 142
 /** From this version on, clients read totals, and get the items in them with `verbose`. */
 const API_VERSION_TOTALS = 152
 
+/** The fields that Docker requires of a volume, for data that no container can mount. */
+const NO_VOLUME = { Driver: 'local', Mountpoint: '', Labels: {}, Options: {}, Scope: 'local' }
+
 /** The disk usage of one type of object. */
 type Usage = {
   readonly Items: readonly JsonObject[]
@@ -145,18 +148,24 @@ async function showContainers(api: Api, images: readonly NodeImage[]): Promise<U
   return addUp(shown)
 }
 
-async function showVolumes({ backend }: Api): Promise<Usage> {
+/** Docker's clients add up the items, so mirrors, old copies and checkpoints are items too. */
+async function showVolumes({ backend: { volumes } }: Api): Promise<Usage> {
+  const stored = (await volumes.listStored?.()) ?? []
   const shown: Measured[] = []
-  for (const volume of await backend.volumes.list()) {
-    const size = await backend.volumes.measure(volume.name).catch(ignoreNotFound)
-    // Skip the volume, because it was removed after it was listed.
-    if (size === undefined) continue
-    const UsageData = { Size: size, RefCount: volume.taskIds.length }
-    shown.push({
-      item: { ...volumeToJson(volume), UsageData },
-      bytes: size,
-      isActive: UsageData.RefCount > 0,
-    })
+  for (const volume of await volumes.list()) {
+    const reserved = stored.find(({ name, part }) => name === volume.name && part === '')
+    const bytes = reserved?.bytes ?? (await volumes.measure(volume.name).catch(ignoreNotFound))
+    // Without a size, the volume was removed after it was listed.
+    if (bytes !== undefined)
+      shown.push(toMeasured(volumeToJson(volume), bytes, volume.taskIds.length))
   }
+  for (const { name, part, bytes, isOld } of stored)
+    if (part !== '')
+      shown.push(toMeasured({ ...NO_VOLUME, Name: `${name} (${part})` }, bytes, isOld ? 0 : 1))
   return addUp(shown)
+}
+
+function toMeasured(volume: JsonObject, bytes: number, users: number): Measured {
+  const UsageData = { Size: bytes, RefCount: users }
+  return { item: { ...volume, UsageData }, bytes, isActive: users > 0 }
 }

@@ -14,6 +14,7 @@ import {
   type Volume,
   type VolumeRequest,
 } from '../../rules/volume-options.ts'
+import { listAcceptedLosses } from '../access/accepted-losses.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
 import {
   findFlag,
@@ -41,7 +42,7 @@ export const volumeRoutes: readonly Route[] = [
   { method: 'GET', path: '/volumes', answer: listVolumes },
   { method: 'POST', path: '/volumes/create', answer: createVolume },
   { method: 'GET', path: '/volumes/:name', answer: inspectVolume },
-  // Removing a volume has no timeout, because its files are deleted one by one.
+  // Removing a volume has no timeout, because it waits for a backup, or deletes files one by one.
   { method: 'DELETE', path: '/volumes/:name', answer: removeVolume, isPatient: true },
   { method: 'POST', path: '/volumes/prune', answer: pruneVolumes, isPatient: true },
 ]
@@ -81,7 +82,8 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
         'already-exists',
         `remove ${name}: a service mounts the volume, and its plugin may delete the data for all nodes: remove the service first`,
       )
-    const removal = await api.backend.volumes.remove(name)
+    const acceptsLoss = listAcceptedLosses(ask).includes(name)
+    const removal = await api.backend.volumes.remove(name, { acceptsLoss })
     emitVolumeEvent(api, 'destroy', volume)
     if (removal === 'kept' && getKnownVersion(ask) === OWN)
       return json({ IsKept: true } satisfies Extensions['removal'])

@@ -57,6 +57,21 @@ test.each([
   })
 })
 
+test('a removal that waits for the last backup says so', async () => {
+  const looked = Promise.withResolvers<void>()
+  const daemon = await ScriptedDaemon.start(async ({ call }) => {
+    if (call.startsWith('DELETE')) return looked.promise.then(() => ({ body: {} }))
+    looked.resolve()
+    return { body: { ...AT_HOME, Operation: { Kind: 'backup' } } }
+  })
+  onTestFinished(() => daemon.close())
+
+  expect(await runCli(daemon.host, ['volume', 'rm', 'trial'])).toMatchObject({
+    out: 'trial\n',
+    err: expect.stringContaining('gets its last backup first'),
+  })
+})
+
 test('a removal whose data is kept names the way back, beside the usual output', async () => {
   const daemon = await ScriptedDaemon.start(() => ({ body: { IsKept: true } }))
   onTestFinished(() => daemon.close())

@@ -6,6 +6,7 @@
 
 import { SERVICE_NAME_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import { listAt, textAt } from '../../lib/json/json.ts'
 import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
@@ -14,6 +15,9 @@ import { forEachArgument, type Invocation } from '../command.ts'
 import { confirmIfInteractive, listPresent } from '../confirm.ts'
 import { findVolume } from './calls.ts'
 import { describeWhereabouts, findWhereabouts, type Whereabouts } from './elsewhere.ts'
+
+/** A removal that takes longer than this may be waiting for a backup. */
+const BACKUP_CHECK_MS = 1_000
 
 export async function removeVolumes({ args, flags, world, client }: Invocation): Promise<void> {
   const isForced = flags.has('force')
@@ -41,7 +45,7 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
   await forEachArgument(args, async (name) => {
     const place = findPlace(name)
     const asked = place === undefined ? client : client.atNode(place.NodeID)
-    const reply = await asked
+    const removing = asked
       .delete(`/volumes/${encodeURIComponent(name)}`, isForced ? { force: '1' } : {})
       .catch(async (error: unknown) => {
         if (isCode(error, 'already-exists')) throw await withNextStep(asked, name, error)
@@ -49,12 +53,34 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
         const found = isMissing ? await findWhereabouts(client, name) : undefined
         throw found ? new SwarmError('not-found', describeWhereabouts(found, 'rm')) : error
       })
+    const reply = await showLastBackup({ world, client }, name, removing)
     if (extensionsOf<'removal'>(reply).IsKept)
       world.warn(await describeKept(client, name, place?.Node ?? client.node))
     const spared = isForced ? missing.get(name) : undefined
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
+}
+
+/** Returns the result of the removal, and says meanwhile if that waits for a backup. */
+async function showLastBackup<T>(
+  { world, client }: Pick<Invocation, 'world' | 'client'>,
+  name: string,
+  removing: Promise<T>,
+): Promise<T> {
+  const ended = removing.then(
+    () => true,
+    () => true,
+  )
+  while (!(await raceTimeout(ended, BACKUP_CHECK_MS))) {
+    const volume = await findVolume(client, name).catch(() => undefined)
+    if (volume?.Operation?.Kind !== 'backup') continue
+    world.warn(
+      `Volume ${name} gets its last backup first. 'tsswarm volume status ${name}' shows the progress.`,
+    )
+    break
+  }
+  return removing
 }
 
 /** The removal has succeeded, so a status that is hidden or behind only leaves the details open. */

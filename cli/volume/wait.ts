@@ -107,7 +107,8 @@ async function follow(wait: Wait, name: string): Promise<string> {
         throw fail(`${summary}, but its tasks do not run: ${messageOf(cause)}`)
       })
     : undefined
-  const users = outcome.Kind === 'restore' ? volumes.flatMap((each) => each.Users) : []
+  const isWatched = outcome.Kind === 'restore' || outcome.Kind === 'adopt'
+  const users = isWatched ? volumes.flatMap((each) => each.Users) : []
   const isQuiet = flags.has('json') || flags.has('quiet')
   const watched = users.map(({ Service }) => ({ kind: 'service', name: Service }) as const)
   await awaitRestoreVerdicts(wait, watched, { isQuiet, timeoutMs: Infinity }).catch(

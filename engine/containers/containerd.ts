@@ -253,9 +253,10 @@ export class ContainerdRuntime implements Runtime {
     const store = new VolumeStore(host, {
       directory,
       attach: (folder) => (this.volumeData ?? pools).attach(folder),
-      beforeRemove: async (name, folder) => this.volumeData?.beforeRemove(name, folder),
+      beforeRemove: async (name, folder, wish) => this.volumeData?.beforeRemove(name, folder, wish),
       requireLocal: async (name) => this.volumeData?.requireLocal(name),
       expectChange: (name) => this.volumeData?.expectChange(name),
+      listStored: async () => this.volumeData?.listStored(),
       isMarked: async (folder) => (await findMarker(folder)) !== undefined,
       listUsers: () => listVolumeUsers(client),
       killUser: (id, reason) => {

@@ -20,7 +20,7 @@ import type {
   ResolvedImage,
   SearchRequest,
 } from './node-image.ts'
-import type { Removal } from './volume-sharing.ts'
+import type { ReleaseWish, Removal, StoredData } from './volume-sharing.ts'
 
 /**
  * The operations on a node's volumes. When they refuse a request, they use Docker's error messages.
@@ -35,10 +35,12 @@ export interface LocalVolumes {
    * options.
    */
   create(wanted: VolumeRequest): Promise<Volume>
-  /** Removes the volume. Throws if any container uses it, even a stopped one. */
-  remove(name: string): Promise<Removal>
+  /** Removes the volume after its last backup. Throws if any container uses it, even a stopped one. */
+  remove(name: string, wish?: Pick<ReleaseWish, 'acceptsLoss'>): Promise<Removal>
   /** Returns the size of the volume's own files on disk, in bytes. */
   measure(name: string): Promise<number>
+  /** Lists the room that `measure` does not see: reserved sizes, other copies and checkpoints. */
+  listStored?(): Promise<readonly StoredData[]>
   /** Returns whether the volume has or had a home. No prune removes such a volume. */
   hadHome?(name: string): Promise<boolean>
   /** Calls `onChange` when a named volume has come or gone. `create` and `remove` wait for it. */

@@ -15,11 +15,30 @@ export type VolumeExchange = (
 /** The files of a volume that is `kept` are set aside, and deleted only later. */
 export type Removal = 'kept' | undefined
 
+/** The managers may name a backup that must end first. The node then asks again with its id. */
+export type Release = Removal | { readonly awaitedId: string }
+
+export type ReleaseWish = {
+  /** Whether the user does without the volume's last backup. */
+  readonly acceptsLoss?: boolean | undefined
+  readonly awaitedId?: string | undefined
+}
+
+/** The room that a copy of a volume with a home takes on the disk, or its checkpoints. */
+export type StoredData = {
+  readonly name: string
+  /** Words such as `mirror` or `old copy 3`. They are empty for the node's volume of this name. */
+  readonly part: string
+  readonly bytes: number
+  /** Whether nothing uses it, so that a user could discard it. */
+  readonly isOld: boolean
+}
+
 export interface VolumePeers {
   /** The exchange fails soon if the source stops answering. */
   reach(source: VolumeSource): VolumeExchange
   /** Throws a SwarmError unless the managers let this node remove its volume of this name. */
-  release(name: string): Promise<Removal>
+  release(name: string, wish: ReleaseWish): Promise<Release>
   /** Names the volume's home if that is another node. Throws if no manager answers soon. */
   findHome(name: string): Promise<string>
 }

@@ -1,10 +1,11 @@
 /** Runs the short commands that manage copies of volumes, and makes changes to folders durable. */
+import type { Stats } from 'node:fs'
 import { lstat, open, readdir, rm, rmdir, statfs } from 'node:fs/promises'
 import { formatDiskSize, MIB } from '../../lib/amount.ts'
 import { HOUR_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
-import { makeRoom } from '../runtime/expendable-files.ts'
+import { countExpendable, makeRoom } from '../runtime/expendable-files.ts'
 import type { Host } from '../runtime/host.ts'
 import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 
@@ -14,6 +15,7 @@ export type Space = { readonly freeBytes: number; readonly totalBytes: number }
 /** A copy leaves this much room on the node's disk, because the Raft log may be there too. */
 const RESERVE_BYTES = 128 * MIB
 const ROOM_CHECK_MS = 100
+const STAT_BLOCK_BYTES = 512
 
 /** Returns the command's output. Throws a SwarmError if the command fails. */
 export async function runCommand(
@@ -82,6 +84,11 @@ export function measureDiskUse(host: Commands, folder: string): Promise<number> 
   return walk(host, folder, '--block-size=1')
 }
 
+/** Returns the room that one file takes on the disk. */
+export function toTakenBytes({ blocks }: Pick<Stats, 'blocks'>): number {
+  return blocks * STAT_BLOCK_BYTES
+}
+
 /** Returns the number of inodes that the files take. */
 export function countFiles(host: Commands, folder: string): Promise<number> {
   return walk(host, folder, '--inodes')
@@ -117,6 +124,12 @@ export async function requireRoom(path: string, bytes: number, name: string): Pr
     'resource-exhausted',
     `volume ${name} needs ${formatDiskSize(bytes + RESERVE_BYTES)} in ${path}, but only ${formatDiskSize(freeBytes)} are free: free up space on the node`,
   )
+}
+
+/** Returns how much more room `requireRoom` would need for these bytes. It frees nothing. */
+export async function measureLack(path: string, bytes: number): Promise<number> {
+  const freeBytes = (await readSpace(path)).freeBytes + (await countExpendable(path))
+  return bytes > 0 ? Math.max(0, bytes + RESERVE_BYTES - freeBytes) : 0
 }
 
 /** Returns a signal that aborts with `reason` when the disk of `path` has only its reserve left. */

@@ -21,6 +21,7 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { sha256 } from '../../lib/crypto.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
@@ -43,7 +44,7 @@ import { O_PATH } from '../files/open-in-root.ts'
 import { listPlugins } from '../plugins/client.ts'
 import type { Host } from '../runtime/host.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
-import type { Removal } from '../runtime/volume-sharing.ts'
+import type { Release, ReleaseWish, Removal, StoredData } from '../runtime/volume-sharing.ts'
 import { eraseFolder } from './commands.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
@@ -83,11 +84,14 @@ export type VolumeStoreOptions = {
   readonly requireLocal?: (name: string) => Promise<void>
   /** Returns whether the volume in the folder has or had a home. */
   readonly isMarked?: (folder: string) => Promise<boolean>
+  readonly listStored?: () => Promise<readonly StoredData[] | undefined>
   /** Called when a container starts with a named volume, or when its folder has come or gone. */
   readonly expectChange?: (name: string) => void
   /** Called before an unused volume is removed. It may refuse, keep it, or delete the folder itself. */
-  readonly beforeRemove?: (name: string, folder: string) => Promise<Removal>
+  readonly beforeRemove?: (name: string, folder: string, wish: ReleaseWish) => Promise<Release>
 }
+
+type RemovalWish = ReleaseWish & { readonly isMeant?: (folder: string) => Promise<boolean> }
 
 /** A named volume's folder, which may not exist, while no other operation can use it. */
 export type LockedVolume = {
@@ -114,6 +118,7 @@ export type NewVolume = Pick<VolumeRequest, 'labels' | 'options'>
 
 const STAT_TIMEOUT_MS = 10_000
 const PLUGIN_CHECK_MS = 5_000
+const BACKUP_POLL_MS = 500
 
 export class VolumeStore implements LocalVolumes {
   readonly #host: Host
@@ -211,6 +216,10 @@ export class VolumeStore implements LocalVolumes {
   /** Throws if a volume that no task asks for has its home on another node. */
   async requireLocal({ name, labels }: Omit<VolumeRequest, 'options'>): Promise<void> {
     if (!labels.has(ANONYMOUS_LABEL)) await this.#options.requireLocal?.(name)
+  }
+
+  async listStored(): Promise<readonly StoredData[]> {
+    return (await this.#options.listStored?.()) ?? []
   }
 
   async hadHome(name: string): Promise<boolean> {
@@ -391,7 +400,17 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /** `isMeant` is asked while nothing else can begin to use the volume. */
-  async remove(name: string, isMeant?: (folder: string) => Promise<boolean>): Promise<Removal> {
+  async remove(name: string, wish: RemovalWish = {}): Promise<Removal> {
+    let release = await this.#tryToRemove(name, wish)
+    // The backup needs the volume's lock.
+    while (typeof release === 'object') {
+      await delay(BACKUP_POLL_MS)
+      release = await this.#tryToRemove(name, { ...wish, awaitedId: release.awaitedId })
+    }
+    return release
+  }
+
+  async #tryToRemove(name: string, { isMeant, ...wish }: RemovalWish): Promise<Release> {
     const { mountpoint } = await this.get(name)
     const folder = join(mountpoint, '..')
     const kept = await this.#lock.run(folder, async () => {
@@ -402,11 +421,13 @@ export class VolumeStore implements LocalVolumes {
         throw new SwarmError('already-exists', `remove ${name}: volume is in use - [${taskIds}]`)
       }
       const isNamed = folder === this.folderOf(name)
-      if (isNamed && (await this.#options.beforeRemove?.(name, folder))) return lstat(folder)
+      const release = isNamed ? await this.#options.beforeRemove?.(name, folder, wish) : undefined
+      if (release !== undefined) return release === 'kept' ? lstat(folder) : release
       await this.#removeFromPlugin(folder)
       await this.#delete(folder)
       return undefined
     })
+    if (kept !== undefined && 'awaitedId' in kept) return kept
     if (kept !== undefined) await untilSetAside(folder, kept.ino)
     await this.#onChange()
     return kept && 'kept'

@@ -19,6 +19,7 @@ import { listPinned } from '../model/checkpoints/points.ts'
 import { keepsCheckpoints, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
+import { isOfRemovedFiles } from '../volumes/removed/checkpoints.ts'
 import type { Moment } from '../volumes/step.ts'
 import { listRewindJobs, withRewindResult } from './rewind-steps.ts'
 import { withRoundResult } from './rounds.ts'
@@ -195,7 +196,7 @@ function withHeld(
   const { points: known, storedBytes: formerBytes } = stateOf(volume)
   const sizes = new Map(held.map(({ id, sizeBytes }) => [id, sizeBytes]))
   const found = held
-    .filter(({ id }) => !known.some((point) => point.id === id))
+    .filter(({ id }) => !known.some((point) => point.id === id) && !isOfRemovedFiles(volume, id))
     .map(({ id }): Checkpoint => {
       const idWallMs = getIdWallMs(id)
       const takenMs = Math.max(0, Math.min(now, now - (wallMs - idWallMs)))

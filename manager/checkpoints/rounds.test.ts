@@ -511,7 +511,14 @@ describe('the copies of a checkpoint', () => {
   })
 
   test.each<[string, (swarm: CheckpointSwarm) => void]>([
-    ['is removed', (swarm) => swarm.ask({ kind: 'remove', remove: { nodeId: 'n1' } })],
+    [
+      'is removed and discarded',
+      (swarm) => {
+        swarm.pass(MINUTE_MS)
+        swarm.ask({ kind: 'remove', remove: { nodeId: 'n1', canWait: false, awaitedId: '' } })
+        swarm.ask({ kind: 'discard', discard: { nodeId: '', epoch: 0 } })
+      },
+    ],
     ['is forgotten', (swarm) => swarm.ask({ kind: 'forget', forget: { force: true } })],
     ['turns them off', (swarm) => swarm.set({ ...swarm.volume().settings, checkpoints: false })],
   ])('are deleted if the volume %s, also on a node that returns later', (_, act) => {

@@ -253,6 +253,7 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
       (copy): KeptCopy => ({
         ...copy,
         untilMs: undefined,
+        undoUntilMs: undefined,
         isDiscarded: false,
       }),
     )

@@ -102,7 +102,9 @@ function beginsRestore(before: View, volume: SwarmVolume): boolean {
 }
 
 export function isBeingRestored(volume: SwarmVolume | undefined): boolean {
-  return volume?.operation?.kind === 'restore' || volume?.checkpoints?.rewind !== undefined
+  const { kind, cause } = volume?.operation ?? {}
+  const isAdopted = kind === 'adopt' && cause === 'request'
+  return kind === 'restore' || isAdopted || volume?.checkpoints?.rewind !== undefined
 }
 
 /** An object is never stored without its verification, even if a write takes several entries. */

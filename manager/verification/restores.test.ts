@@ -21,6 +21,19 @@ function restore(): VolumeSwarm {
   return swarm
 }
 
+test('a service that crashes on an adopted copy fails the adoption', () => {
+  const swarm = restore()
+  swarm.pass(MINUTE_MS)
+  const { nodeId = '', epoch = 0 } = swarm.volume().copies[0] ?? {}
+
+  swarm.ask({ kind: 'adopt', adopt: { nodeId, epoch, empty: false } })
+  swarm.pass(20_000)
+  swarm.exit('db')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.service('db').verification).toMatchObject({ change: 'restore', state: 'failed' })
+})
+
 test('the watch begins when the data is back', () => {
   const swarm = restore()
   expect(swarm.service('db').verification?.state).toBe('open')

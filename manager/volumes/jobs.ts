@@ -25,6 +25,7 @@ import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
 import {
+  getExpiryMs,
   getStampWallMs,
   hasLastSnapshot,
   isDiscarded,
@@ -43,6 +44,7 @@ import { withCheckResult } from './backup-results.ts'
 import { isFillingUnmeasured } from './growth.ts'
 import { awaitsMirror } from './kinds/move.ts'
 import { findOperationJob } from './operations.ts'
+import { withCheckpointsBack } from './removed/checkpoints.ts'
 import type { Step } from './step.ts'
 
 const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 30 * SECOND_MS }
@@ -274,7 +276,7 @@ function takesOrders(view: View, nodeId: string): boolean {
 function getMeasureMs(volume: SwarmVolume): number {
   const { usage = emptyVolumeUsage, copies } = volume
   if (usage.askedBytes !== getAskedBytes(volume)) return 0
-  const expiries = copies.filter((copy) => !isDiscarded(copy)).map(({ untilMs = 0 }) => untilMs)
+  const expiries = copies.filter((copy) => !isDiscarded(copy)).map((copy) => getExpiryMs(copy) ?? 0)
   return Math.min(usage.nextMs, ...expiries.filter((ms) => ms > usage.confirmedMs))
 }
 
@@ -352,7 +354,7 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
   switch (job.kind) {
     case 'claim':
       return {
-        ...volume,
+        ...withCheckpointsBack(volume, volume.claim?.fromEpoch ?? 0, now),
         claim: undefined,
         formerEpochs: [],
         hasSnapshots: report.hasSnapshots,

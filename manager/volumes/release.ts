@@ -1,6 +1,6 @@
 /** Decides what must happen before a node removes its own volume of a name (`volume rm`). */
 import { refusal } from '../../lib/errors.ts'
-import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import type { SwarmVolume, VolumeChange, VolumeRemove } from '../../proto/gen/volumes.ts'
 import { isPreviewVolume } from '../model/stack-settings/previews.ts'
 import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -11,10 +11,16 @@ import type { View } from '../store/view.ts'
  * is a former copy that is about to be set aside. After a `remove` request, the node must leave the
  * files alone.
  */
-export function planRelease(view: View, nodeId: string, name: string): VolumeChange | undefined {
+export function planRelease(
+  view: View,
+  nodeId: string,
+  name: string,
+  { canWait = false, awaitedId = '' }: Partial<VolumeRemove> = {},
+): VolumeChange | undefined {
   const volume = findVolume(view, name)
+  const remove = { nodeId, canWait, awaitedId }
   if (volume !== undefined && isKeptOn(view, volume, nodeId))
-    return { name, action: { kind: 'remove', remove: { nodeId } }, version: undefined }
+    return { name, action: { kind: 'remove', remove }, version: undefined }
   if (volume?.nodeId === nodeId)
     return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }
   const former = volume?.copies.findLast((copy) => copy.nodeId === nodeId)

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyCaller } from '../../proto/gen/control.ts'
 import { emptyMount } from '../../proto/gen/specs.ts'
 import {
   emptyImportedFiles,
@@ -17,6 +18,7 @@ import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { planRelease } from './release.ts'
 import { withLabels } from './removal.ts'
+import { handleVolumeChange } from './requests.ts'
 
 const DISCARD = { kind: 'discard', discard: { nodeId: '', epoch: 0 } } as const
 const ADOPT = { kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } } as const
@@ -35,8 +37,18 @@ class Swarm extends ListingSwarm {
   }
 
   removeVolume(): this {
-    this.ask(defined(planRelease(this.view, this.volume().nodeId, 'data'), 'it asks').action)
+    let awaitedId = this.askToRemove()
+    while (awaitedId !== '') awaitedId = this.askToRemove(awaitedId)
     return this
+  }
+
+  /** Sends the home's request. Returns the id of the backup that it must wait for. */
+  askToRemove(awaitedId = ''): string {
+    const request = planRelease(this.view, this.volume().nodeId, 'data', {
+      canWait: true,
+      awaitedId,
+    })
+    return this.ask(defined(request, 'it asks').action).id ?? ''
   }
 
   listFiles(): readonly string[] {
@@ -53,6 +65,55 @@ test("the home's files stay for seven days, and are no problem", () => {
   swarm.pass(2 * HOUR_MS)
 
   expect([swarm.listFiles(), [...swarm.view.volumes.list()]]).toEqual([[], []])
+})
+
+test('a removal right after that of the last service makes the last backup first', () => {
+  const swarm = new Swarm()
+  const { wallMs } = swarm
+
+  const { nodeId, backups } = swarm.removeVolume().volume()
+
+  expect(nodeId).toBe('')
+  expect(backups?.succeededWallMs).toBeGreaterThanOrEqual(wallMs)
+})
+
+test('a removal waits for the backup that is under way, and makes no other', () => {
+  const swarm = new Swarm()
+  swarm.held.add('backup')
+  swarm.pass(MINUTE_MS)
+  const { id } = defined(swarm.volume().operation, 'the last backup has begun')
+
+  expect([swarm.askToRemove(), swarm.askToRemove(id)]).toEqual([id, id])
+  swarm.release()
+
+  expect([swarm.askToRemove(id), swarm.volume().nodeId]).toEqual(['', ''])
+})
+
+test('a removal stops if its last backup fails, and tries again the next time', () => {
+  const swarm = new Swarm()
+  swarm.failing.set('backup', 'the repository is gone')
+
+  expect(() => swarm.removeVolume()).toThrow(/the repository is gone.*--accept-loss data/)
+  expect(swarm.volume().nodeId).toBe('n1')
+  swarm.failing.clear()
+
+  expect(swarm.removeVolume().volume().nodeId).toBe('')
+})
+
+test('a user who accepts the loss need not wait for a backup that hangs', () => {
+  const swarm = new Swarm()
+  swarm.held.add('backup')
+  swarm.askToRemove()
+  const request = defined(planRelease(swarm.view, 'n1', 'data'), 'it asks')
+  const { now, wallMs, random } = swarm
+  const context = { now, wallMs, random, caller: emptyCaller, managers: [] }
+
+  expect(() => handleVolumeChange(swarm.view, request, context)).toThrow('its last backup first')
+  swarm.write(
+    handleVolumeChange(swarm.view, request, { ...context, acceptedLosses: ['data'] }).changes,
+  )
+
+  expect(swarm.volume()).toMatchObject({ nodeId: '', operation: undefined })
 })
 
 test('a discard frees the room at once', () => {

@@ -17,6 +17,7 @@ import { isDiscarded, isRemoved, newDivergedCopy } from '../model/volumes/copies
 import { withUntidy } from '../model/volumes/home-change.ts'
 import type { View } from '../store/view.ts'
 import { forgetVolume, toDiscarded } from './discards.ts'
+import { withCheckpointsAside } from './removed/checkpoints.ts'
 import type { Moment, Step } from './step.ts'
 
 const KEEP_MS = 7 * DAY_MS
@@ -36,6 +37,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
   // The backups of a new volume with this name must not displace those of the removed one.
   const series = volume.lastEpoch + 1
   const resting = { scheduledWallMs: 0, owedWallMs: 0, failedWallMs: 0, error: '', failures: 0 }
+  const { checkpoints, removedCheckpoints } = withCheckpointsAside(volume, moment.now)
   const removed: SwarmVolume = {
     ...emptySwarmVolume,
     id,
@@ -48,7 +50,8 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     withheld: volume.withheld,
     production,
     imported: volume.imported,
-    checkpoints: volume.checkpoints,
+    checkpoints,
+    removedCheckpoints,
     lastEpoch: series,
     copies: [...volume.copies.filter(isEarlier), ...copies, kept],
     seenCopies: volume.seenCopies,

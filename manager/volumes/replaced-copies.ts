@@ -9,13 +9,18 @@ import {
   type Standby,
   type SwarmVolume,
 } from '../../proto/gen/volumes.ts'
+import { CHECKPOINT_KEEP_MS } from '../../rules/data/checkpoints.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import {
   hasHomeCopy,
   hasLastSnapshot,
   isDiscarded,
+  listAdoptableCopies,
+  listRemovedCopies,
   newDivergedCopy,
 } from '../model/volumes/copies.ts'
+import { formatAdoption } from '../model/volumes/doubt.ts'
+import { nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
@@ -23,6 +28,23 @@ export type Replacement = {
   /** The standby whose copy becomes the current one. */
   readonly promoted?: Standby | undefined
   readonly spareEpochs?: readonly number[]
+  /** As `findUndoUntilMs` returns it. */
+  readonly undoUntilMs?: number | undefined
+}
+
+/**
+ * Returns when the data that this operation replaces expires. It does so only if a user has given it
+ * up by going back, and then together with the point that undoes that.
+ */
+export function findUndoUntilMs(
+  { view, now }: Moment,
+  volume: SwarmVolume,
+  operationId: string,
+): number | undefined {
+  const { rewind } = volume.checkpoints ?? {}
+  const isSaved =
+    rewind?.operationId === operationId && rewind.undoId !== '' && rewind.epoch === volume.epoch
+  return isSaved && hasHomeCopy(view, volume) ? now + CHECKPOINT_KEEP_MS : undefined
 }
 
 /**
@@ -32,21 +54,23 @@ export type Replacement = {
 export function withReplacedData(
   { view, wallMs }: Moment,
   volume: SwarmVolume,
-  { promoted, spareEpochs = [] }: Replacement,
+  { promoted, spareEpochs = [], undoUntilMs }: Replacement,
 ): SwarmVolume {
   let { lastEpoch } = volume
   const ofStandbys = listHolders(view, volume)
     .filter((each) => each.nodeId !== promoted?.nodeId && each.snapshot !== '')
     .map(({ nodeId, snapshot, takenWallMs }, at): KeptCopy => {
       const copy = newDivergedCopy(nodeId, spareEpochs[at] ?? ++lastEpoch, takenWallMs || wallMs)
-      return { ...copy, snapshot, isOfStandby: true }
+      return { ...copy, snapshot, isOfStandby: true, undoUntilMs }
     })
   const keep = (copy: KeptCopy): KeptCopy => {
     const chosen = { ...copy, isNewer: false }
     if (isDiscarded(copy) || copy.sinceWallMs <= (promoted?.takenWallMs ?? -1)) return chosen
-    if (!hasHomeCopy(view, volume)) return { ...chosen, reason: 'diverged', untilMs: undefined }
-    // The new data lacks this copy's writes, so a confirmation of it must not let the copy expire.
-    return copy.reason === 'moved' ? { ...chosen, untilMs: undefined } : chosen
+    if (!hasHomeCopy(view, volume))
+      return { ...chosen, reason: 'diverged', untilMs: undefined, undoUntilMs: undefined }
+    // The new data lacks this copy's writes, so the copy stays as long as the data that is replaced.
+    const isPart = copy.reason === 'moved' && copy.untilMs !== undefined
+    return isPart ? { ...chosen, untilMs: undefined, undoUntilMs } : chosen
   }
   return {
     ...volume,
@@ -79,4 +103,18 @@ export function listHolders(view: View, volume: SwarmVolume): readonly Standby[]
     if (!holders.get(nodeId)?.snapshot)
       holders.set(nodeId, { ...emptyStandby, nodeId, snapshot: NEWEST_SNAPSHOT })
   return [...holders.values()]
+}
+
+/** Names the newest kept copy that may have writes which the latest backup lacks. */
+export function warnOfNewerCopy(view: View, volume: SwarmVolume): readonly string[] {
+  const { name, backups } = volume
+  const mayBeNewer = ({ isNewer, undoUntilMs, sinceWallMs }: KeptCopy): boolean =>
+    isNewer || (undoUntilMs === undefined && sinceWallMs > (backups?.succeededWallMs ?? 0))
+  const copy = [...listRemovedCopies(volume), ...listAdoptableCopies(view, volume)].findLast(
+    mayBeNewer,
+  )
+  if (copy === undefined) return []
+  return [
+    `${nameOfNodeId(view, copy.nodeId)} keeps copy ${copy.epoch} of volume ${name}, which may be newer than the backup: switch to it with ${formatAdoption(view, volume, copy)}`,
+  ]
 }

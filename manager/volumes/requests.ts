@@ -18,6 +18,7 @@ import {
   type VolumeChange,
   type VolumeClaim,
   type VolumePromote,
+  type VolumeRemove,
   type VolumeRestore,
 } from '../../proto/gen/volumes.ts'
 import { checkVolume } from '../../rules/volume-options.ts'
@@ -71,8 +72,10 @@ import { discardCopies, forgetVolume } from './discards.ts'
 import { beginPromotion, findBusy, findUnfenced } from './failover.ts'
 import { beginImport } from './imports.ts'
 import { beginMove, planMove } from './moves.ts'
-import { beginOperation, CANCELLED } from './operations.ts'
+import { abandonOperation, beginOperation, CANCELLED } from './operations.ts'
 import { removeVolume } from './removal.ts'
+import { awaitLastBackup } from './removed/last-backup.ts'
+import { warnOfNewerCopy } from './replaced-copies.ts'
 import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.ts'
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
@@ -90,10 +93,16 @@ export const handleVolumeChange: Handle<VolumeChange> = (view, request, context)
   const stored = findVolume(view, name)
   if (version !== undefined && (stored !== undefined || version !== 0))
     requireVersion(stored ?? emptySwarmVolume, version)
-  return withTakeover({ ...context, view }, request, (moment) => handleAction(moment, request))
+  return withTakeover({ ...context, view }, request, (moment) =>
+    handleAction(moment, request, context.acceptedLosses ?? []),
+  )
 }
 
-function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
+function handleAction(
+  moment: Moment,
+  { name, action }: VolumeChange,
+  acceptedLosses: readonly string[],
+): Handled {
   const { view } = moment
   const isCleanUp = ['cancel', 'discard', 'forget', 'remove'].includes(action?.kind ?? '')
   if (!isCleanUp && isOfPlugin(view, name))
@@ -133,17 +142,31 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
     case 'forget':
       refuseBusy(getVolume(view, name))
       return store(view, [forgetVolume(moment, getVolume(view, name), action.forget.force)])
-    case 'remove': {
-      const volume = getVolume(view, name)
-      if (volume.nodeId === '' || volume.nodeId !== action.remove.nodeId) return store(view, [])
-      refuseBusy(volume)
-      return store(view, [removeVolume(moment, volume)])
-    }
+    case 'remove':
+      return remove(moment, getVolume(view, name), action.remove, acceptedLosses.includes(name))
     case undefined:
       throw refusal('this version does not know the request about a volume')
     default:
       return action satisfies never
   }
+}
+
+function remove(
+  moment: Moment,
+  volume: SwarmVolume,
+  request: VolumeRemove,
+  skipsBackup: boolean,
+): Handled {
+  const { view } = moment
+  const { nodeId, operation } = volume
+  if (nodeId === '' || nodeId !== request.nodeId) return store(view, [])
+  const idle = operation?.kind === 'backup' ? abandonOperation(moment, volume) : volume
+  refuseBusy(idle)
+  // A removal that would be refused anyway gets no backup.
+  const removed = removeVolume(moment, idle)
+  const waiting = skipsBackup ? undefined : awaitLastBackup(moment, volume, request)
+  if (waiting === volume) return { changes: [], reply: { id: operation?.id ?? '' } }
+  return store(view, [waiting ?? removed])
 }
 
 function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolume {
@@ -234,6 +257,7 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   refuseBusy(volume)
   refuseIf(findMissingTool(node, []) ?? findUnfitness(view, [volume], node))
   const claim = findClaim(view, volume, node, request)
+  refuseIf(claim && describeLackOfRoom(view, volume, node, claim))
   const copies = [...listAdoptableCopies(view, volume), ...listRemovedCopies(volume)]
   const old = copies.findLast(({ nodeId }) => nodeId === node.id)
   if (
@@ -256,6 +280,18 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
     beginOperation(moment, [volume], () => plan),
     [...warnOfWriters(view, volume), ...warnOfStandby(view, volume)],
   )
+}
+
+/** A kept copy has released its empty space, and must reserve that again. */
+function describeLackOfRoom(
+  view: View,
+  volume: SwarmVolume,
+  node: Node,
+  { fromEpoch: epoch }: VolumeClaim,
+): string | undefined {
+  const { lackingBytes = 0 } = findListedCopy(view, volume, { nodeId: node.id, epoch }) ?? {}
+  if (lackingBytes === 0) return undefined
+  return `${nameOfNode(node)} has no room to reserve the size of copy ${epoch} of volume ${volume.name}: free up ${formatBytes(lackingBytes)} there, or copy its files out with 'tsswarm volume look'`
 }
 
 function findClaim(
@@ -352,6 +388,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   return store(view, begun, [
     ...warnOfWriters(view, volume),
     ...warnOfStandby(view, volume),
+    ...(volume.name === sourceName ? warnOfNewerCopy(view, volume) : []),
     ...warnOfPartners(view, volume),
   ])
 }

@@ -19,6 +19,7 @@ import { chooseMirror, settleMirrors } from './mirrors.ts'
 import { balance, moveIfDue } from './moves.ts'
 import { advanceOperation } from './operations.ts'
 import { expireRemoved } from './removal.ts'
+import { dropRemovedCheckpoints } from './removed/checkpoints.ts'
 import { restoreIfDue } from './restores.ts'
 import { backUpIfDue } from './schedule.ts'
 import { searchNewest } from './search.ts'
@@ -43,6 +44,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   // log entries may have ended, or miss a newer copy that a node has listed.
   [distrustLink, KNOWN],
   [expireRemoved, KNOWN],
+  [dropRemovedCheckpoints, ALL],
   [findCopies, NAMED],
   [takeReports, ALL],
   [takeMoments, KNOWN],

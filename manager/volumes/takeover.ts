@@ -15,8 +15,10 @@ import { storeVolume } from './transitions.ts'
 
 type ActionKind = NonNullable<VolumeChange['action']>['kind']
 
-const ENDS_RESTORE: readonly ActionKind[] = ['adopt', 'restore', 'promote', 'forget', 'remove']
-const ENDS_BACKUP: readonly ActionKind[] = [...ENDS_RESTORE, 'move', 'backup', 'fill']
+const ENDS_BOTH: readonly ActionKind[] = ['adopt', 'restore', 'promote', 'forget']
+const ENDS_RESTORE: readonly ActionKind[] = [...ENDS_BOTH, 'remove']
+/** A removal waits for the backup, because none can follow it. */
+const ENDS_BACKUP: readonly ActionKind[] = [...ENDS_BOTH, 'move', 'backup', 'fill']
 
 /** Calls `handle` as if those operations had ended. If it refuses the request, they go on. */
 export function withTakeover(

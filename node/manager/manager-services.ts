@@ -287,12 +287,14 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     volumeHomesService,
     {
-      release: async ({ name }, call) => {
+      release: async ({ name, acceptsLoss, canWait, awaitedId }, call) => {
         const caller = callerOf(call, anyRole)
-        const volumeChange = planRelease(await host.read(), caller.nodeId, name)
-        if (volumeChange !== undefined)
-          await host.write({ caller, body: { kind: 'volumeChange', volumeChange } })
-        return { isKept: volumeChange?.action?.kind === 'remove' }
+        const view = await host.read()
+        const volumeChange = planRelease(view, caller.nodeId, name, { canWait, awaitedId })
+        if (volumeChange === undefined) return { isKept: false, awaitedId: '' }
+        const body = { kind: 'volumeChange', volumeChange } as const
+        const { id } = await host.write({ caller, body, acceptedLosses: acceptsLoss ? [name] : [] })
+        return { isKept: volumeChange.action?.kind === 'remove', awaitedId: id }
       },
     },
     options,

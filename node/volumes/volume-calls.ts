@@ -1,6 +1,6 @@
 /** This node's calls about volumes: it reads one from its home, or asks the managers about one. */
 
-import type { Removal, VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
+import type { Release, ReleaseWish, VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
@@ -75,15 +75,17 @@ export async function releaseVolume(
   name: string,
   managers: readonly string[],
   identity: TransportIdentity,
-): Promise<Removal> {
+  { acceptsLoss = false, awaitedId = '' }: ReleaseWish = {},
+): Promise<Release> {
   try {
-    const { isKept } = await askManagers(managers, identity, (channel) =>
+    const reply = await askManagers(managers, identity, (channel) =>
       newClient(channel, volumeHomesService).release(
-        { name, canKeep: true },
+        { name, canKeep: true, canWait: true, awaitedId, acceptsLoss },
         { deadlineMs: CALL_MS },
       ),
     )
-    return isKept ? 'kept' : undefined
+    if (reply.awaitedId !== '') return { awaitedId: reply.awaitedId }
+    return reply.isKept ? 'kept' : undefined
   } catch (cause) {
     // Docker answers with 409 Conflict if a volume is in use.
     if (isCode(cause, 'failed-precondition'))

@@ -7,6 +7,7 @@ const GIB = 2 ** 30
 
 test.each([
   ['nothing', 2, 0, 0, 262_144],
+  ['a new volume, with an inode for each block,', 1, 0, 0, 262_144],
   ['nothing in a small size', 0.25, 0, 0, 65_536],
   ['large files that fill it', 20, 19.5, 10, 1_310_720],
   ['small files that fill it', 2, 1.9, 400_000, 401_024],

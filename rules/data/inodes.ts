@@ -15,6 +15,11 @@ export const BLOCK_BYTES = 4_096
 export const BYTES_PER_INODE = 16_384
 export const INODE_BYTES = 256
 const SPARE_INODES = 1_024
+/**
+ * A new volume of 1 GiB gets an inode for each block, so a burst of small files lasts as long as one
+ * of large files. A host in a container grows a volume by copying each file, which takes minutes.
+ */
+const WANTED_INODES_MIN = 262_144
 /** The journal and the bitmaps leave at least this part to files and inodes. */
 const USABLE_RATIO = 0.96
 
@@ -24,7 +29,7 @@ export function planFileSystem(askedBytes: number, { bytes, files }: Contents): 
   const sizeBytes = Math.ceil(Math.max(askedBytes, neededBytes) / MIB) * MIB
   const least = Math.max(sizeBytes / getDefaultRatio(sizeBytes), files + SPARE_INODES)
   const wanted = Math.min(
-    Math.max((2 * sizeBytes) / BYTES_PER_INODE, 3 * files),
+    Math.max((2 * sizeBytes) / BYTES_PER_INODE, 3 * files, WANTED_INODES_MIN),
     sizeBytes / BLOCK_BYTES,
   )
   // Data that filled a file system of this size must fit again, so inodes take little of what is left.

@@ -13,6 +13,7 @@ import { sh, VolumeNode } from './volume-nodes.ts'
 const FILE = { wantsBlockFile: true, sizeBytes: 512 * MIB }
 /** With the defaults of ext4, a file system of that size has 32,768 inodes. */
 const FILES = 34_000
+const BURST_FILES = 140_000
 const FILL = `seq ${FILES} | xargs touch`
 
 async function newVolume(sizeBytes: number): Promise<VolumeNode> {
@@ -26,11 +27,11 @@ test('a new volume holds many small files, and its home reports them in time', a
   const a = await newVolume(1_024 * MIB)
   a.setHome({ isOpen: true, growingBytes: 1_024 * MIB, watchesInodes: true })
 
-  a.sh(FILL)
+  a.sh(`seq ${BURST_FILES} | xargs touch`)
 
   await expect.poll(async () => (await a.data.describe()).filling.size).toBe(1)
-  const { usedInodes, capacityInodes } = await a.run({ ...FILE, kind: 'measure', epoch: 1 })
-  expect([Math.round((usedInodes ?? 0) / 100) * 100, capacityInodes]).toEqual([FILES, 131_072])
+  const { usedInodes = 0, capacityInodes } = await a.run({ ...FILE, kind: 'measure', epoch: 1 })
+  expect([Math.round(usedInodes / 100) * 100, capacityInodes]).toEqual([BURST_FILES, 262_144])
 })
 
 test('a move and an import make a block file with inodes for all files', async () => {

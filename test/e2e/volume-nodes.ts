@@ -105,7 +105,7 @@ export class VolumeNode {
       attach: (folder) => this.data.attach(folder),
       requireLocal: (name) => this.data.requireLocal(name),
       expectChange: (name) => this.data.expectChange(name),
-      beforeRemove: (name, folder) => this.data.beforeRemove(name, folder),
+      beforeRemove: (name, folder, wish) => this.data.beforeRemove(name, folder, wish),
     })
     this.data = new NodeVolumeData({
       host: { run },

@@ -15,6 +15,7 @@ import { LoadCharts } from '../widgets/load-charts.js'
 import { table } from '../widgets/table.js'
 import { DoctorButton } from './cluster.js'
 import { NodeActions } from './node-actions.js'
+import { NodeDisk } from './node-disk.js'
 import { TaskTable } from './task-table.js'
 import { VolumeSection } from './volume-table.js'
 
@@ -62,6 +63,7 @@ export function NodeScreen({ state, name }) {
     <${LoadCharts} kind="node" id=${id} />
     <${Section} title="Tasks"><${TaskTable} state=${state} tasks=${tasks} on="node" /><//>
     <${VolumeSection} state=${state} volumes=${volumes} />
+    ${may('image:read') && may('volume:read') && html`<${NodeDisk} key=${id} nodeId=${id} />`}
     <${Findings} node=${node} />`
 }
 

@@ -117,7 +117,7 @@ export function describeVolume(
         IsDiscarded: copy.isDiscarded,
         Since: formatTime(copy.sinceWallMs),
         // While such a time is pending, the log's cluster time is at most a few seconds behind.
-        Until: formatUntil(copy.untilMs ?? copy.removedUntilMs),
+        Until: formatUntil(copy.untilMs ?? copy.undoUntilMs ?? copy.removedUntilMs),
       }),
     ),
     Operation: operationToJson(view, volume),

@@ -27,8 +27,9 @@ export type BlockFile = {
  *   file changes.
  * - `merge`: the file is whole only together with its repairs and its overlay.
  * - `suspect`: the file has bad blocks, so its next catch-up compares all.
+ * - `shrunk`: the file has released its free blocks, or has begun to.
  */
-type Note = 'link' | 'twin' | 'merge' | 'suspect'
+type Note = 'link' | 'twin' | 'merge' | 'suspect' | 'shrunk'
 
 export const DATA = 'data'
 

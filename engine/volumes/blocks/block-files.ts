@@ -14,11 +14,12 @@ import {
   runCommand,
   syncFileSystem,
   syncFolders,
+  toTakenBytes,
 } from '../commands.ts'
 import type { BlockFile } from './block-file.ts'
-import { DATA } from './block-file.ts'
+import { DATA, readNote, writeNote } from './block-file.ts'
 import { BlockMount } from './block-mount.ts'
-import { describeRepair } from './file-system-check.ts'
+import { awaitCheck, describeRepair } from './file-system-check.ts'
 import { killServer } from './mirror-server.ts'
 import { SECTOR_BYTES } from './monitor.ts'
 
@@ -32,7 +33,6 @@ export type BlockFilesOptions = {
 /** The list is fixed, so that every supported kernel can mount what any host has made. */
 const FEATURES =
   'none,has_journal,extent,64bit,flex_bg,sparse_super,large_file,huge_file,filetype,dir_index,dir_nlink,ext_attr,extra_isize,resize_inode,metadata_csum'
-const STAT_BLOCK_BYTES = 512
 
 export class BlockFiles {
   readonly #options: BlockFilesOptions
@@ -92,6 +92,8 @@ export class BlockFiles {
 
   /** Takes all room at once, so that a full disk cannot stop the volume later. No file shrinks. */
   async allocate(file: BlockFile, sizeBytes: number): Promise<void> {
+    const isShrunk = (await readNote(file, 'shrunk')) !== ''
+    if (isShrunk) await awaitCheck(this.#options.host, file)
     await this.requireRoom(file, sizeBytes)
     await runCommand(this.#options.host, [
       'fallocate',
@@ -100,10 +102,11 @@ export class BlockFiles {
       file.path,
     ])
     await syncFolders(file.path)
+    if (isShrunk) await writeNote(file, 'shrunk', '')
   }
 
   async requireRoom({ name, folder, path }: BlockFile, sizeBytes: number): Promise<void> {
-    const missing = sizeBytes - (await stat(path)).blocks * STAT_BLOCK_BYTES
+    const missing = sizeBytes - toTakenBytes(await stat(path))
     if (missing > 0) await requireRoom(folder, missing, name)
   }
 

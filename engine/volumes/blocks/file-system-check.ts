@@ -11,6 +11,7 @@ import { SECTOR_BYTES } from './monitor.ts'
 
 /** The field `s_state` of the superblock, and its bit for errors. */
 const STATE = { offset: 1_024 + 0x3a, hasErrors: 2 }
+const MAGIC = { offset: 1_024 + 0x38, value: 0xef53 }
 /** The two halves of the superblock's count of blocks. */
 const BLOCKS = { low: 1_024 + 0x4, high: 1_024 + 0x150 }
 /** The name of an undo file begins with its time. */
@@ -34,20 +35,38 @@ export async function readFileSystemBytes(device: string): Promise<number> {
 
 /** Returns whether an unused file needs a repair. It first waits for one that an earlier daemon has begun. */
 export async function hasErrors(host: Commands, file: BlockFile): Promise<boolean> {
-  if ((await listUndoFiles(file)).length > 0)
-    await host.run(['flock', file.folder, 'true'], { timeoutMs: DAY_MS })
-  await using image = await DirectFile.open(file.path, 'read')
-  return ((await image.read(0, SECTOR_BYTES)).readUInt16LE(STATE.offset) & STATE.hasErrors) !== 0
+  if ((await listUndoFiles(file)).length > 0) await awaitCheck(host, file)
+  return isMarked(await readHead(file))
+}
+
+/** Returns whether an unused file has a file system without known errors. A rewind hides it meanwhile. */
+export async function isSound(file: BlockFile): Promise<boolean> {
+  const head = await readHead(file)
+  return head.readUInt16LE(MAGIC.offset) === MAGIC.value && !isMarked(head)
+}
+
+/** Waits for an `e2fsck` that an earlier daemon has begun. */
+export async function awaitCheck(host: Commands, { folder }: BlockFile): Promise<void> {
+  await host.run(['flock', folder, 'true'], { timeoutMs: DAY_MS })
+}
+
+/** Runs `e2fsck` on an unused file. Returns the exit code. */
+export async function runCheck(
+  host: Commands,
+  { folder, path }: BlockFile,
+  options: readonly string[],
+): Promise<number> {
+  // The page cache may be behind the storage daemons.
+  await host.run(['dd', `if=${path}`, 'iflag=nocache', 'count=0'])
+  const argv = sandboxed(['e2fsck', ...options, path], { writes: [folder] })
+  return (await host.run(['flock', folder, ...argv], { timeoutMs: DAY_MS })).exitCode
 }
 
 /** Repairs an unused file. The former blocks stay in an undo file. Returns the exit code. */
-export async function repair(host: Commands, { folder, path }: BlockFile): Promise<number> {
-  const undo = join(folder, `${Date.now()}${UNDO}`)
-  // The page cache may be behind the storage daemons.
-  await host.run(['dd', `if=${path}`, 'iflag=nocache', 'count=0'])
-  const argv = sandboxed(['e2fsck', '-f', '-y', '-z', undo, path], { writes: [folder] })
-  const { exitCode } = await host.run(['flock', folder, ...argv], { timeoutMs: DAY_MS })
-  await syncFolders(path)
+export async function repair(host: Commands, file: BlockFile): Promise<number> {
+  const undo = join(file.folder, `${Date.now()}${UNDO}`)
+  const exitCode = await runCheck(host, file, ['-f', '-y', '-z', undo])
+  await syncFolders(file.path)
   return exitCode
 }
 
@@ -57,6 +76,15 @@ export async function describeRepair(file: BlockFile): Promise<string | undefine
   const wallMs = Number.parseInt(last ?? '0', 10)
   if (last === undefined || Date.now() > wallMs + WARNED_MS) return undefined
   return `the file system of volume ${file.name} had errors, and e2fsck ran on it at ${new Date(wallMs).toISOString()}: check the data, look for files in ${join(file.root, 'lost+found')}, and then delete ${join(file.folder, last)}`
+}
+
+async function readHead({ path }: BlockFile): Promise<Buffer> {
+  await using image = await DirectFile.open(path, 'read')
+  return Buffer.from(await image.read(0, SECTOR_BYTES))
+}
+
+function isMarked(head: Buffer): boolean {
+  return (head.readUInt16LE(STATE.offset) & STATE.hasErrors) !== 0
 }
 
 async function listUndoFiles({ folder }: BlockFile): Promise<readonly string[]> {

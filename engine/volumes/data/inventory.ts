@@ -13,9 +13,10 @@ import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import { measureFiles } from '../../files/measure.ts'
 import { isShared } from '../blocks/block-file.ts'
-import { listEntries, runCommand } from '../commands.ts'
+import { listEntries, runCommand, toTakenBytes } from '../commands.ts'
 import { type Copies, type CopiesOptions, MIRROR, UNKNOWN } from './copies.ts'
 import { findMarker } from './marker.ts'
+import { measureLackOf } from './old-copies.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 import { deleteSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
 import { chooseSnapshot, readRestoreEpoch } from './standby-snapshots.ts'
@@ -42,7 +43,6 @@ type Origin = Readonly<Record<'parent' | 'received' | 'uuid' | 'path', string>>
 
 /** With the default settings, the copies that the managers delete are gone after this time. */
 const EXPIRED_MS = 8 * DAY_MS
-const STAT_BLOCK_BYTES = 512
 const ORIGIN = /parent_uuid (\S+) +received_uuid (\S+) +uuid (\S+) +path (.+)$/gm
 
 export class Inventory {
@@ -130,7 +130,7 @@ export class Inventory {
 
   async #measure(folder: string): Promise<number> {
     const file = await this.#options.blocks.find(folder)
-    if (file !== undefined) return (await stat(file.path)).blocks * STAT_BLOCK_BYTES
+    if (file !== undefined) return toTakenBytes(await stat(file.path))
     await this.#options.pools.attach(folder)
     return measureFiles(this.#options.host, `${folder}/_data/`)
   }
@@ -190,6 +190,7 @@ export class Inventory {
       key: entry,
       // The rename that set the copy aside was the last change to its folder.
       sinceWallMs: Math.floor(status.ctimeMs),
+      lackingBytes: await measureLackOf(this.#options, folder).catch(() => 0),
     }
     return { ...place, copy }
   }
@@ -197,11 +198,8 @@ export class Inventory {
   /** A pool that cannot be mounted now may well hold the files. */
   async #hasFiles({ subvolume }: InFolder): Promise<boolean> {
     if (subvolume === undefined) return true
-    const { pool, path } = subvolume
-    return this.#options.pools.mount(pool).then(
-      () => exists(path),
-      () => exists(pool.image ?? pool.root),
-    )
+    const { image, root } = subvolume.pool
+    return this.#options.pools.has(subvolume).catch(() => exists(image ?? root))
   }
 
   async #listStandbys(name: string, folders: readonly InFolder[]): Promise<readonly InSnapshot[]> {

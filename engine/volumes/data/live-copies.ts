@@ -16,6 +16,7 @@ import type { Copies } from './copies.ts'
 import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
 import { findMarker, type Marker, writeMarker } from './marker.ts'
+import { reserveCopy } from './old-copies.ts'
 import { exists, type Pools, type Subvolume } from './pools.ts'
 
 export type LiveCopiesOptions = {
@@ -187,6 +188,7 @@ export class LiveCopies {
     const copy = copies.folderOf(wanted.id, wanted.epoch)
     if (!(await holds(copy, wanted)))
       throw newMissing(wanted.name, 'its disk may have been replaced')
+    await reserveCopy(this.#options, copy)
     if (await exists(folder)) await this.#setAside(volume, wanted)
     await mkdir(dirname(folder), { recursive: true })
     await copies.rename(copy, folder)

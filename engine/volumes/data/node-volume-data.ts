@@ -23,7 +23,9 @@ import type {
   VolumeData,
 } from '../../runtime/volume-data.ts'
 import type {
-  Removal,
+  Release,
+  ReleaseWish,
+  StoredData,
   VolumeExchange,
   VolumePeers,
   VolumeSharing,
@@ -51,11 +53,13 @@ import { LiveCopies, refuseWriters } from './live-copies.ts'
 import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
 import { MirrorCopies } from './mirror-copies.ts'
+import { shrinkCopies } from './old-copies.ts'
 import { exists, readReserve } from './pools.ts'
 import { Receiver } from './receiver.ts'
 import { ROOM_CHECK_MS, whileRoomLasts } from './room.ts'
 import { Sender, type SenderOptions } from './sender.ts'
 import { getSnapshotPath } from './snapshots.ts'
+import { listStoredData } from './stored-data.ts'
 import { Support, type SupportOptions } from './support.ts'
 import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
@@ -287,7 +291,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       case 'measure':
         return this.#withStamp(order, () => this.#measure(order))
       case 'tidy':
-        return this.#tidy(order)
+        return this.#tidy(order, options)
       case 'copy':
         return this.#copy(order, options)
       case 'promote':
@@ -352,15 +356,20 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   /** Deletes a volume that has or had its home here, if the managers allow it. */
-  async beforeRemove(name: string, folder: string): Promise<Removal> {
+  async beforeRemove(name: string, folder: string, wish: ReleaseWish): Promise<Release> {
     const isHome = [...this.#homes.values()].some((home) => home.name === name)
     const isKnown = isHome || (await findMarker(folder)) !== undefined
-    if (isKnown && (await this.#peers?.release(name)) === 'kept') return 'kept'
+    const release = isKnown ? await this.#peers?.release(name, wish) : undefined
+    if (release !== undefined) return release
     // A look at the files of a share could hang.
     if ((await listMountPoints(folder)).length > 0) return undefined
     if ((await this.#options.pools.findSubvolume(folder)) ?? (await this.#blocks.find(folder)))
       await this.#copies.remove(folder)
     return undefined
+  }
+
+  listStored(): Promise<readonly StoredData[]> {
+    return listStoredData({ ...this.#options, blocks: this.#blocks, inventory: this.#inventory })
   }
 
   async listWarnings(): Promise<readonly string[]> {
@@ -420,9 +429,20 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     if (from === undefined) throw refusal('this node is in no swarm', 'failed-precondition')
     await this.#images.provide(order, options.signal)
     if (order.linkId === '') return this.#receiver.copy(order, from, options)
-    return order.linkId === order.jobId
-      ? this.#mirrors.catchUp(order, from, options)
-      : this.#mirrors.switchSides(order, from, options)
+    if (order.linkId !== order.jobId) return this.#mirrors.switchSides(order, from, options)
+    const result = await this.#mirrors.catchUp(order, from, options)
+    // The copy that was kept of the former mirror has shared its file until now.
+    await this.#shrink(order, (epoch) => epoch < source.epoch, options)
+    return result
+  }
+
+  #shrink(
+    order: VolumeOrder,
+    isOld: (epoch: number) => boolean,
+    { signal }: JobOptions,
+  ): Promise<void> {
+    const options = { ...this.#options, blocks: this.#blocks, copies: this.#copies }
+    return shrinkCopies(options, order, isOld, signal)
   }
 
   async #openFile({ volumeId: id, name, epoch }: VolumeOrder): Promise<BlockFile> {
@@ -492,7 +512,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     }
   }
 
-  async #tidy(order: VolumeOrder): Promise<JobResult> {
+  async #tidy(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { volumeId } = order
     const copies = this.#copies
     // The homes can be newer than the order.
@@ -516,6 +536,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     await this.#mirrors.tidy(order)
     await copies.sweep()
     await this.#pruneSnapshots(order)
+    await this.#shrink(order, (epoch) => !isWanted(epoch) && !isNewer(epoch), options)
     return {}
   }
 
@@ -524,7 +545,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const isMeant = async (folder: string): Promise<boolean> =>
       ((await findMarker(folder))?.volumeId ?? volumeId) === volumeId &&
       (await isOfPreview(folder, previewId))
-    if (await isMeant(store.folderOf(name))) await store.remove(name, isMeant)
+    if (await isMeant(store.folderOf(name))) await store.remove(name, { isMeant })
     // A preview can end before its new copy is in place.
     const made = this.#copies.folderOf(volumeId, epoch)
     if (await isMeant(made)) await this.#copies.discard(made)

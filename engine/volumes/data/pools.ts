@@ -34,6 +34,7 @@ import {
   runCommand,
   syncFileSystem,
   syncFolders,
+  toTakenBytes,
 } from '../commands.ts'
 
 export type Pool = {
@@ -59,11 +60,12 @@ export const WITHOUT_MOUNTS: readonly string[] = [
 ]
 /** A discard would punch holes into the file, and a later write could then find the disk full. */
 const MOUNT_OPTIONS = 'loop,noatime,nodiscard'
-const BLOCK_BYTES = 512
 /** The top folder of every subvolume has this inode. */
 const SUBVOLUME_INODE = 256
 /** A loop file is larger than its volume by a reserve for snapshots. This note has its size. */
 const RESERVE_NOTE = 'reserve'
+/** Says that the loop file has released its empty space. It has a text once that has ended. */
+const SHRUNK_NOTE = 'shrunk'
 const RESERVE_BYTES_MAX = 1_024 * MIB
 /** In a small file system, data could take all the room that metadata needs, unless they share it. */
 const MIXED_BYTES_MAX = 1_024 * MIB
@@ -150,13 +152,14 @@ export class Pools {
       const isRaised = sizeBytes > size - (await readReserve(pool))
       const raised = isRaised ? sizeBytes + (await chooseReserve(folder, sizeBytes, size)) : 0
       const wanted = Math.max(size, raised)
-      const missing = wanted - blocks * BLOCK_BYTES
+      const missing = wanted - toTakenBytes({ blocks })
       // The note outlasts a crash between the growth of the file and that of its file system.
       const note = join(folder, 'growing')
       if (missing > 0) await requireRoom(folder, missing, name)
       if (wanted > size) await writeFile(note, '', { flush: true })
       if (missing > 0 || wanted > size)
         await runCommand(this.#host, ['fallocate', '--length', String(wanted), image])
+      await rm(join(folder, SHRUNK_NOTE), { force: true })
       if (isRaised) await writeReserve(pool, wanted - sizeBytes)
       if (!(await exists(note))) return
       await runCommand(this.#host, ['sync', image])
@@ -164,6 +167,36 @@ export class Pools {
       await runCommand(this.#host, ['btrfs', 'filesystem', 'resize', 'max', root])
       await syncFileSystem(this.#host, root)
       await rm(note)
+    })
+  }
+
+  /** Releases the empty space of a loop file that holds nothing but these subvolumes. `grow` undoes that. */
+  shrink(pool: Pool, paths: readonly string[]): Promise<void> {
+    return this.#lock.run(pool.folder, async () => {
+      const { image, root, folder } = pool
+      const note = join(folder, SHRUNK_NOTE)
+      if (image === undefined || (await readFile(note, 'utf8').catch(ignoreMissing))) return
+      await this.#mount(pool)
+      const own = (await listEntries(join(root, 'data'))).map((entry) => join(root, 'data', entry))
+      if (own.length === 0 || !own.every((path) => paths.includes(path))) return
+      if ((await listEntries(join(root, 'snapshots'))).length > 0) return
+      await writeFile(note, '', { flush: true })
+      // Deleted snapshots hold their room until btrfs has cleaned them up.
+      await runCommand(this.#host, ['btrfs', 'filesystem', 'sync', root])
+      await runCommand(this.#host, ['btrfs', 'subvolume', 'sync', root])
+      // btrfs skips what it has trimmed since its mount, although `grow` has allocated that again.
+      await runCommand(this.#host, ['umount', root])
+      await this.#mount(pool)
+      await runCommand(this.#host, ['fstrim', root])
+      await writeFile(note, 'done')
+    })
+  }
+
+  /** Returns whether the subvolume exists. Throws if its pool cannot be mounted. */
+  has({ pool, path }: Subvolume): Promise<boolean> {
+    return this.#lock.run(pool.folder, async () => {
+      await this.#mount(pool)
+      return exists(path)
     })
   }
 
@@ -249,6 +282,10 @@ export class Pools {
 /** Returns the part of a loop file that is not counted as the volume's size. It can be 0. */
 export async function readReserve({ folder }: Pool): Promise<number> {
   return Number(await readFile(join(folder, RESERVE_NOTE), 'utf8').catch(ignoreMissing)) || 0
+}
+
+export function isShrunk({ folder }: Pool): Promise<boolean> {
+  return exists(join(folder, SHRUNK_NOTE))
 }
 
 function writeReserve({ folder }: Pool, bytes: number): Promise<void> {

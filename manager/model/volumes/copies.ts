@@ -71,6 +71,11 @@ export function isFormerSide(copy: KeptCopy): boolean {
   return copy.isFormerSide && copy.reason === 'moved' && copy.untilMs !== undefined
 }
 
+/** Returns when a copy expires beside a volume that has a home. Undefined if only a user deletes it. */
+export function getExpiryMs({ untilMs, undoUntilMs }: KeptCopy): number | undefined {
+  return untilMs ?? undoUntilMs
+}
+
 /** Older versions mark a diverged copy that a user has discarded only with a time. */
 export function isDiscarded({ isDiscarded, reason, untilMs }: KeptCopy): boolean {
   return isDiscarded || (reason === 'diverged' && untilMs !== undefined)
@@ -85,8 +90,10 @@ export function listDoomedCopies(view: View, volume: SwarmVolume): readonly Kept
   // An old copy is the second one until the mirror is whole. The mirror's node may need its room.
   const awaitsMirror = (nodeId: string): boolean =>
     mirror !== undefined && mirror.nodeId !== nodeId && !mirror.link?.isComplete
-  const hasExpired = ({ untilMs = Infinity, nodeId }: KeptCopy): boolean =>
-    untilMs <= (usage?.confirmedMs ?? 0) && hasHomeCopy(view, volume) && !awaitsMirror(nodeId)
+  const hasExpired = (copy: KeptCopy): boolean =>
+    (getExpiryMs(copy) ?? Infinity) <= (usage?.confirmedMs ?? 0) &&
+    hasHomeCopy(view, volume) &&
+    !awaitsMirror(copy.nodeId)
   return copies.filter((copy) => isForgotten || isDiscarded(copy) || hasExpired(copy))
 }
 

@@ -38,10 +38,12 @@ export type NextHome = Pick<
   /** Whether the next copy was the complete mirror of the former one. */
   readonly usesMirror?: boolean
   readonly isDisplaced?: boolean
+  /** When the former copy expires although it has diverged. */
+  readonly undoUntilMs?: number | undefined
 }
 
 export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp): SwarmVolume {
-  const { former, standbys, usesMirror = false, isDisplaced = false, ...home } = next
+  const { former, standbys, usesMirror = false, isDisplaced = false, undoUntilMs, ...home } = next
   const keep = (epochs: readonly number[]): readonly KeptCopy[] =>
     former === undefined || volume.nodeId === ''
       ? []
@@ -49,6 +51,7 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
           ...newDivergedCopy(volume.nodeId, epoch, stamp.wallMs),
           reason: former,
           isFormerSide: usesMirror,
+          undoUntilMs,
           untilMs:
             former === 'moved'
               ? stamp.now + (usesMirror ? DAY_MS : getKeepOldMs(volume.settings))

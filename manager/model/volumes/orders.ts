@@ -233,6 +233,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         // A standby may have received a newer snapshot than the managers have heard of.
         keepSnapshots: isStandby ? [...order.keepSnapshots, NEWEST_SNAPSHOT] : order.keepSnapshots,
         discardEpochs: job.discardEpochs,
+        baseEpoch: copies.findLast(isFormerSide)?.epoch ?? 0,
         previewId: volume.previewId,
         discardKeys: copies
           .filter(({ key, epoch }) => key !== '' && job.discardEpochs.includes(epoch))

@@ -531,8 +531,8 @@ const checkSpace: Check = (view, volume) => {
 const checkDiverged: Check = (view, volume) => {
   const { name, copies } = volume
   const kept = copies.filter(
-    ({ reason, untilMs, removedUntilMs, isNewer }) =>
-      reason === 'diverged' && (untilMs ?? removedUntilMs) === undefined && !isNewer,
+    ({ reason, untilMs, undoUntilMs, removedUntilMs, isNewer }) =>
+      reason === 'diverged' && (untilMs ?? undoUntilMs ?? removedUntilMs) === undefined && !isNewer,
   )
   return [
     ...kept.map((copy) => {

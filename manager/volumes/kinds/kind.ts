@@ -12,7 +12,7 @@ import type {
 } from '../../../proto/gen/volumes.ts'
 import { newDivergedCopy } from '../../model/volumes/copies.ts'
 import { type NextHome, withNextHome, withUntidy } from '../../model/volumes/home-change.ts'
-import { withReplacedData } from '../replaced-copies.ts'
+import { findUndoUntilMs, withReplacedData } from '../replaced-copies.ts'
 import type { Moment } from '../step.ts'
 
 export type Member = SwarmVolume & { readonly operation: VolumeOperation }
@@ -45,11 +45,12 @@ export function getWantedForm({ wantsSnapshots, wantsBlockFile }: VolumeOperatio
 export function withOtherData(
   moment: Moment,
   volume: SwarmVolume,
-  { nodeId, epoch, claim, spareEpochs }: VolumeOperation,
+  { id, nodeId, epoch, claim, spareEpochs }: VolumeOperation,
   form: Form,
   promoted?: Standby,
 ): SwarmVolume {
-  const replaced = withReplacedData(moment, volume, { promoted, spareEpochs })
+  const undoUntilMs = findUndoUntilMs(moment, volume, id)
+  const replaced = withReplacedData(moment, volume, { promoted, spareEpochs, undoUntilMs })
   const { standbys } = replaced
   const isSameFiles = nodeId === volume.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
   const former = isSameFiles ? undefined : 'diverged'
@@ -57,7 +58,7 @@ export function withOtherData(
   const imported = volume.nodeId !== '' || claim?.mode === 'existing' ? volume.imported : undefined
   return withNextHome(
     { ...replaced, imported },
-    { ...form, nodeId, epoch, claim, standbys, former },
+    { ...form, nodeId, epoch, claim, standbys, former, undoUntilMs },
     moment,
   )
 }
