@@ -13,6 +13,7 @@ import type { Handled } from '../manager/store/handler.ts'
 import type { View } from '../manager/store/view.ts'
 import {
   type CheckpointChange,
+  type CheckpointOrder,
   type CheckpointStep,
   emptyCheckpointResult,
   type VolumeCheckpoints,
@@ -23,8 +24,9 @@ import type { VolumeOrder, VolumeReport } from '../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { specOf, VolumeSwarm, volumeNode, type Wanted } from './volume-swarm.ts'
 
-/** A step on every node, or on one, such as `save on n1`. */
-export type Step = CheckpointStep | `${CheckpointStep} on ${string}`
+/** A step on every node, or on one, such as `save on n1`. `trial` is the early `verify`. */
+export type Step = Kind | `${Kind} on ${string}`
+type Kind = CheckpointStep | 'trial'
 export type Services = Readonly<Record<string, Wanted>>
 
 export const SUPPORT: Partial<VolumeSupport> = { mirrors: true, checkpoints: true }
@@ -143,10 +145,8 @@ export class CheckpointSwarm extends VolumeSwarm {
     } else if (checkpoint === undefined) {
       const snapshot = kind === 'restore' ? { snapshot: order.snapshot } : {}
       super.finish(nodeId, order, { ...snapshot, ...said })
-    } else if (!has(this.slow, checkpoint.step, nodeId)) {
-      const error = has(this.broken, checkpoint.step, nodeId)
-        ? 'no room'
-        : this.#obey(nodeId, order)
+    } else if (!has(this.slow, checkpoint, nodeId)) {
+      const error = has(this.broken, checkpoint, nodeId) ? 'no room' : this.#obey(nodeId, order)
       const held = [...this.kept(nodeId, name)].map((id) => ({ id, sizeBytes: 1 }))
       const checkpoints = { ...emptyCheckpointResult, held, isListed: true }
       super.finish(nodeId, order, { state: error ? 'failed' : 'done', error, checkpoints })
@@ -183,7 +183,8 @@ export class CheckpointSwarm extends VolumeSwarm {
   }
 }
 
-function has(steps: ReadonlySet<Step>, step: CheckpointStep, nodeId: string): boolean {
+function has(steps: ReadonlySet<Step>, order: CheckpointOrder, nodeId: string): boolean {
+  const step = order.isEarly ? 'trial' : order.step
   return steps.has(step) || steps.has(`${step} on ${nodeId}`)
 }
 

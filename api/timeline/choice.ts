@@ -11,6 +11,7 @@ import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { Loss } from '../../rules/data/accepted-losses.ts'
 import { BACKUP_ID_LENGTH } from '../../rules/data/backup-choice.ts'
+import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatTime } from '../shape/objects.ts'
 import { type Listings, listBackupPoints } from './subject.ts'
 
@@ -54,8 +55,8 @@ export function findCode(view: View, stack: string, point: Checkpoint): number |
 }
 
 /** Returns the id under which the timeline shows the point. */
-export function formatId({ id, backupId }: Checkpoint): string {
-  return backupId.startsWith(id) ? id.slice(0, BACKUP_ID_LENGTH) : id
+export function formatId({ id }: Checkpoint): string {
+  return CHECKPOINT_ID.test(id) ? id : id.slice(0, BACKUP_ID_LENGTH)
 }
 
 export function describePoint({ backupId, asOfWallMs }: Checkpoint): string {
@@ -74,7 +75,10 @@ function keyOf({ volume, point: { id, isApart, cause } }: Choice): string {
 }
 
 function lineOf({ view, listings }: Supply, volume: SwarmVolume, at: Instant): readonly Choice[] {
-  const backups = listBackupPoints(view, listings, volume)
+  const ids = listPoints(view, volume).map(({ id }) => id)
+  const backups = listBackupPoints(view, listings, volume).filter(
+    ({ twinId }) => !ids.includes(twinId),
+  )
   return listLine(view, volume, at, backups).map((point) => ({ volume, point }))
 }
 

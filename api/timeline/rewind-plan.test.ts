@@ -2,8 +2,11 @@
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { getCode } from '../../manager/model/backups/code.ts'
 import { getDeployedWallMs } from '../../manager/model/checkpoints/revisions.ts'
 import { listRevisions } from '../../manager/model/stacks.ts'
+import { emptyStackMarks, type StackMarks } from '../../proto/gen/backups.ts'
+import { emptyMount, type Mount } from '../../proto/gen/specs.ts'
 import { emptyVolumeOutcome } from '../../proto/gen/volumes.ts'
 import type { RewindPlan } from '../../rules/api/timeline.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
@@ -18,7 +21,7 @@ const nowOf = ({ view }: CheckpointSwarm): number => getDeployedWallMs(view, 'sh
 function plan(
   swarm: CheckpointSwarm,
   wish: RewindWish = {},
-  backups: readonly object[] = [],
+  backups: readonly object[] = listStandIns(swarm),
   accepted: readonly string[] = [],
 ) {
   const { view } = swarm
@@ -30,6 +33,13 @@ function plan(
     wish,
     accepted,
   )
+}
+
+function listStandIns(swarm: CheckpointSwarm): readonly object[] {
+  const marks = { owner: { volumeId: swarm.volume().id } }
+  return swarm
+    .state()
+    .points.flatMap(({ backupId: id, wallMs }) => (id ? { id, wallMs, marks } : []))
 }
 
 function listEntries(swarm: CheckpointSwarm) {
@@ -117,6 +127,84 @@ test('a lost point is replaced by an older one only if the user accepts that', a
     )
     expect(readPlan(swarm, await plan(swarm, wish, [], ['data']))).toEqual([1, 'v1'])
   }
+})
+
+test('a point of changes that no revision has yet is offered in the timeline', () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  swarm.updateImage('v2')
+  swarm.pass(6 * MINUTE_MS)
+
+  expect(swarm.read(listEntries(swarm)[0]?.Point)).toBe('v2')
+})
+
+test('a backup that its repository has lost is refused before any task stops', async () => {
+  const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+  deploy(swarm, 'v2')
+
+  await expect(plan(swarm, {}, [])).rejects.toThrow('no longer has its backup of')
+})
+
+test('a time takes the last set of backups from one instant, with the code that it names', async () => {
+  const services = { db: { mounts: ['data', 'files'] } }
+  const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open(services)
+  const code = getCode(swarm.view, 'shop')
+  deploy(swarm, 'v2', services)
+  const [data, files] = [swarm.volume().id, swarm.volume('files').id]
+  const stored = (id: string, volumeId: string, seconds: number, set: Partial<StackMarks>) => ({
+    id: id.repeat(8),
+    wallMs: swarm.wallMs + seconds * SECOND_MS,
+    marks: { owner: { volumeId }, stack: { ...emptyStackMarks, code, ...set } },
+  })
+  const members = new Map([[files, 'a'.repeat(8)]])
+  const backups = [
+    stored('a', files, 1, {}),
+    stored('b', data, 2, { setId: 'whole', pointId: 'p', members }),
+    stored('c', data, 3, { setId: 'apart' }),
+    stored('d', files, 4, { setId: 'apart' }),
+  ]
+  const Point = new Date(swarm.wallMs + MINUTE_MS).toISOString()
+
+  const { Request, Revision } = await plan(swarm, { Point }, backups)
+
+  expect([Revision, ...Request.Sources.map(({ Backup }) => Backup?.[0])]).toEqual([1, 'b', 'a'])
+})
+
+test('the plan names all data that does not go back', async () => {
+  const at = (target: string, part: Partial<Mount>): Mount => ({
+    ...emptyMount,
+    type: 'volume',
+    target,
+    ...part,
+  })
+  const mounts = [
+    at('/a', {}),
+    at('/b', { type: 'bind', source: '/srv' }),
+    at('/c', { type: 'bind', source: '/etc', readOnly: true }),
+    at('/d', {
+      source: 'nfs',
+      volumeOptions: new Map([
+        ['type', 'nfs'],
+        ['device', ':/x'],
+      ]),
+    }),
+  ]
+  const services = {
+    db: {},
+    web: { mounts, replicas: 2 },
+    cache: { mounts: ['cache'], settings: { checkpoints: false } },
+    agent: { mode: 'global', mounts: ['own'] },
+  } as const
+  const swarm = new CheckpointSwarm().protect().open(services)
+  deploy(swarm, 'v2', services)
+
+  expect((await plan(swarm)).Uncovered?.toSorted()).toEqual([
+    'the anonymous volume at /a in service shop_web',
+    "the host's path /srv in service shop_web",
+    'the state of the global service shop_agent, which is not stopped meanwhile',
+    'volume cache, which has no point from that time',
+    'volume nfs, which a driver keeps',
+    'volume own, of which each node has its own',
+  ])
 })
 
 test('the timeline marks the points whose data a rewind has given up', () => {

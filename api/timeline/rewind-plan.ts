@@ -9,8 +9,7 @@ import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
 import { findStackName, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { isDiscarded } from '../../manager/model/volumes/copies.ts'
 import { listGroup, listUserServices, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
-import { listFormerSpecs, saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
-import { Draft } from '../../manager/store/draft.ts'
+import { listFormerSpecs } from '../../manager/requests/stack-revisions.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { RewindPlan } from '../../rules/api/timeline.ts'
@@ -19,7 +18,6 @@ import { CHECKPOINT_EVERY_MS } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import type { Backend } from '../backend.ts'
 import { formatTime } from '../shape/objects.ts'
-import { newPlanContext } from '../stacks/plan-context.ts'
 import {
   type Choice,
   type Chosen,
@@ -31,8 +29,16 @@ import {
   isOneInstant,
   type Target,
 } from './choice.ts'
-import { type Listings, listBackups, listTroubles, type Subject } from './subject.ts'
+import {
+  backupsOf,
+  type Listings,
+  listBackups,
+  listTroubles,
+  type Subject,
+  withOtherChanges,
+} from './subject.ts'
 import { findTarget, getBackupTarget, type RewindWish } from './target.ts'
+import { describeKept, listUncovered } from './uncovered.ts'
 
 /** `saved` are the volumes that have the point which a rewind has made of the data that it replaced. */
 type Undo = { readonly saved: readonly SwarmVolume[]; readonly rewindId: string | undefined }
@@ -48,10 +54,7 @@ export async function planRewind(
   accepted: readonly string[] = [],
 ): Promise<RewindPlan> {
   const { kind, name, volumes } = subject
-  const view =
-    kind === 'stack'
-      ? saveOtherChanges(new Draft(stored), name, newPlanContext(stored, wallMs))
-      : stored
+  const view = withOtherChanges(stored, subject, wallMs)
   if (volumes.length === 0)
     throw refusal(
       `stack ${name} has no volume with data: leave out --with-data`,
@@ -80,6 +83,7 @@ export async function planRewind(
       'failed-precondition',
     )
   checkLosses(losses, accepted)
+  for (const choice of choices) checkBackup(subject, listings, choice)
   const Revision = kind === 'stack' ? findCode(view, name, first.point) : undefined
   if (kind === 'stack' && Revision === undefined)
     throw refusal(describeLostRevision(name, choices.map(formatRestore)), 'failed-precondition')
@@ -89,8 +93,11 @@ export async function planRewind(
       'failed-precondition',
     )
   const LeftJobs = listLeftJobs(view, name, Revision)
+  const outside = Revision === undefined ? [] : listUncovered(view, subject, Revision)
   return {
     Name: name,
+    Uncovered: [...left.map(describeKept), ...outside],
+    IsMixed: !isOneInstant(choices),
     Revision,
     LeftJobs,
     Left: left.map((each) => each.name),
@@ -113,6 +120,7 @@ export async function planRewind(
     Warnings: [
       ...listTroubles(listings),
       ...left.map((each) => describeLeft(view, each, undo)),
+      ...outside.map((place) => `this neither saves nor returns ${place}`),
       ...LeftJobs.map(
         (job) =>
           `job ${job} of revision ${Revision} does not come back, because it would run again: the next deployment of a file with it runs it`,
@@ -126,15 +134,30 @@ export async function planRewind(
   }
 }
 
-/** Returns whether the repositories, which are slow to read, could not change the choice. */
+/** Returns whether the repositories, which are slow to read, could neither change the choice nor lack it. */
 function isFinalChoice(
   { choices, losses }: Chosen,
   volumes: readonly SwarmVolume[],
   target: Target,
 ): boolean {
   const isNear = ({ point }: Choice): boolean =>
-    target.kind === 'point' || point.asOfWallMs >= target.at.wallMs - NEAR_MS
+    point.backupId === '' &&
+    (target.kind === 'point' || point.asOfWallMs >= target.at.wallMs - NEAR_MS)
   return losses.length === 0 && choices.length === volumes.length && choices.every(isNear)
+}
+
+/** A backup that is gone would be missed only after the tasks have stopped. */
+function checkBackup({ kind, name }: Subject, listings: Listings, { volume, point }: Choice): void {
+  const { backupId } = point
+  const listing = listings.get(volume.name)
+  if (backupId === '' || backupsOf(listings, volume).some(({ id }) => id.startsWith(backupId)))
+    return
+  throw refusal(
+    typeof listing === 'string'
+      ? listing
+      : `the repository of volume ${volume.name} no longer has its ${describePoint(point)}: choose another point from 'tsswarm ${kind} timeline ${name}'`,
+    'failed-precondition',
+  )
 }
 
 function formatRestore({ volume, point }: Choice): string {
@@ -220,7 +243,7 @@ function describeChoice(view: View, { volume, point }: Choice, nowMs: number): s
 function describeUndo(view: View, choices: readonly Choice[]): string {
   const unsaved = choices.filter(({ volume }) => getMethod(view, volume) === 'none')
   if (unsaved.length === 0)
-    return 'The present data is saved first. If the disks have room, this can be undone for two days.'
+    return `The present data of ${choices.map(({ volume }) => volume.name).join(', ')} is saved first. If the disks have room, this can be undone for two days.`
   const names = unsaved.map(({ volume }) => volume.name).join(', ')
   return `The present data of ${names} is kept aside, and 'tsswarm volume status' shows it.`
 }

@@ -2,15 +2,20 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
+import { findRevisionOf, findVolumeStack } from '../../manager/model/backups/code.ts'
 import { newBackupPoint } from '../../manager/model/checkpoints/line.ts'
 import { listPoints } from '../../manager/model/checkpoints/points.ts'
 import { listSet } from '../../manager/model/checkpoints/sets.ts'
 import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { findVolume } from '../../manager/model/volumes/homes.ts'
+import { saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
+import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
+import type { StoredBackup as ListedBackup } from '../../proto/gen/container-streams.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { Backend } from '../backend.ts'
+import { newPlanContext } from '../stacks/plan-context.ts'
 
 export type Subject = {
   readonly kind: 'stack' | 'volume'
@@ -18,9 +23,12 @@ export type Subject = {
   readonly volumes: readonly SwarmVolume[]
 }
 
-export type StoredBackup = { readonly id: string; readonly wallMs: number }
+export type StoredBackup = Pick<ListedBackup, 'id' | 'wallMs' | 'marks'>
 
-/** The backups that can be restored, oldest first, or why they cannot be read. The keys are names. */
+/** `twinId` names the checkpoint of the same instant, which is faster to go back to. */
+export type BackupPoint = Checkpoint & { readonly twinId: string }
+
+/** The backups of each volume, oldest first, or why they cannot be read. The keys are names. */
 export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
 
 /** Each listing starts restic on a node. */
@@ -64,9 +72,7 @@ export async function listBackups(
       const { id, name } = next
       try {
         const { backups } = await backend.listBackups({ name, destination: undefined, nodeId: '' })
-        const own = backups.filter(
-          ({ marks }) => marks?.owner?.volumeId === id && !marks.isEmpty && marks.method !== 'live',
-        )
+        const own = backups.filter(({ marks }) => marks?.owner?.volumeId === id)
         listings.set(name, own)
       } catch (error) {
         if (!(error instanceof SwarmError)) throw error
@@ -84,16 +90,56 @@ export function backupsOf(listings: Listings, { name }: SwarmVolume): readonly S
   return typeof listing === 'string' ? [] : listing
 }
 
-/** Returns the backups as points, except those that the store lists as points already. */
+/**
+ * Returns the backups that can be restored as points, except those that the store lists as points
+ * already. The backups of one set have the id and the time of its first one.
+ */
 export function listBackupPoints(
   view: View,
   listings: Listings,
   volume: SwarmVolume,
-): readonly Checkpoint[] {
+): readonly BackupPoint[] {
   const known = listPoints(view, volume).flatMap(({ backupId }) => backupId || [])
-  return backupsOf(listings, volume)
-    .filter(({ id }) => !known.some((each) => id.startsWith(each)))
-    .map(({ id, wallMs }) => newBackupPoint(id, wallMs))
+  const own = backupsOf(listings, volume).filter(
+    ({ marks }) => !marks?.isEmpty && marks?.method !== 'live',
+  )
+  const singles = own
+    .filter(({ id, marks }) => !marks?.stack?.setId && !known.some((each) => id.startsWith(each)))
+    .map((backup) => toPoint(view, volume, backup, backup))
+  const all = [...listings.values()].flatMap((each) => (typeof each === 'string' ? [] : each))
+  const sets = Map.groupBy(all, ({ marks }) => marks?.stack?.setId)
+  const shared = [...sets].flatMap(([setId, set]) => {
+    const [first] = set.sort((a, b) => a.wallMs - b.wallMs)
+    // An unchanged volume stores nothing, and its partners name its earlier backup.
+    const earlierId = first?.marks?.stack?.members.get(volume.id)
+    const backup =
+      own.findLast((each) => set.includes(each)) ??
+      own.find(({ id }) => earlierId && id.startsWith(earlierId))
+    return setId && first && backup ? [toPoint(view, volume, backup, first)] : []
+  })
+  return [...singles, ...shared]
+}
+
+function toPoint(
+  view: View,
+  volume: SwarmVolume,
+  { id }: StoredBackup,
+  first: StoredBackup,
+): BackupPoint {
+  const marks = first.marks?.stack
+  const point = { ...newBackupPoint(id, first.wallMs), id: first.id, twinId: marks?.pointId ?? '' }
+  if (!marks?.code) return { ...point, isApart: point.twinId === '' }
+  const stack = findVolumeStack(volume) ?? ''
+  const revision = findRevisionOf(view, stack, marks) ?? 0
+  const origin = { stack, revision, changesSum: 0, volumeIds: [] }
+  return { ...point, isApart: point.twinId === '', origin }
+}
+
+/** Returns the state in which the changes outside of deployments are a revision, as in a rewind. */
+export function withOtherChanges(view: View, { kind, name }: Subject, wallMs: number): View {
+  return kind === 'stack'
+    ? saveOtherChanges(new Draft(view), name, newPlanContext(view, wallMs))
+    : view
 }
 
 export function listTroubles(listings: Listings): readonly string[] {

@@ -1,5 +1,6 @@
 /** Puts the deployments, checkpoints, backups and failovers of a stack or a volume in order. */
 import { formatBytes } from '../../lib/amount.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import {
   type Instant,
   instantOf,
@@ -19,11 +20,19 @@ import { listRevisions } from '../../manager/model/stacks.ts'
 import { nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Checkpoint, CheckpointCause, RewindPhase } from '../../proto/gen/checkpoints.ts'
+import type { Stack } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { TimelineEntry, TimelineJson, TimelineVolume } from '../../rules/api/timeline.ts'
 import { formatTime } from '../shape/objects.ts'
 import { findCode, formatId } from './choice.ts'
-import { type Listings, listBackupPoints, listTroubles, type Subject } from './subject.ts'
+import {
+  type Listings,
+  listBackupPoints,
+  listTroubles,
+  type Subject,
+  withOtherChanges,
+} from './subject.ts'
+import { describeKept, listUncovered } from './uncovered.ts'
 
 type Event = Instant &
   Pick<TimelineEntry, 'Kind' | 'Text' | 'Volumes' | 'Revision' | 'IsRegular' | 'IsReplaced'> & {
@@ -47,12 +56,13 @@ const PHASES: Readonly<Record<RewindPhase, string>> = {
 }
 
 export function describeTimeline(
-  view: View,
+  stored: View,
   subject: Subject,
   listings: Listings,
   wallMs: number,
 ): TimelineJson {
   const { kind, name, volumes } = subject
+  const view = tryOtherChanges(stored, subject, wallMs)
   const outcomes = [
     ...new Map(
       volumes.flatMap((each) => stateOf(each).outcomes).map((each) => [each.id, each]),
@@ -61,7 +71,9 @@ export function describeTimeline(
   const events = sortByInstant([
     ...listRewinds(view, volumes),
     ...listPointEvents(view, volumes, listings),
-    ...(kind === 'stack' ? listDeployments(view, name) : []),
+    ...(kind === 'stack'
+      ? listDeployments(view, name, listRevisions(stored, name)[0]?.history ?? [])
+      : []),
     ...listFailovers(view, volumes),
   ])
   const hasWayBack = (point: Checkpoint): boolean =>
@@ -76,7 +88,7 @@ export function describeTimeline(
       return { ...entry, At, Point: isNamedByTime ? AsOf : formatId(point), AsOf }
     }),
     Volumes: volumes.map((volume) => describeVolume(view, volume, wallMs)),
-    Rewinds: outcomes.map(({ id, error, hasBegun, endedWallMs, targetWallMs, stack }) => ({
+    Rewinds: outcomes.map(({ id, error, hasBegun, endedWallMs, targetWallMs, stack }, at) => ({
       ID: id,
       Stack: stack || undefined,
       EndedAt: formatTime(endedWallMs),
@@ -84,17 +96,31 @@ export function describeTimeline(
       Error: error || undefined,
       HasBegun: error ? hasBegun : undefined,
       Undo: findUndoId(volumes, id),
+      Uncovered:
+        at === 0 && kind === 'stack' && stack !== '' && !error
+          ? listLeftOut(view, subject, id)
+          : undefined,
     })),
     Warnings: listTroubles(listings),
   }
 }
 
+function tryOtherChanges(view: View, subject: Subject, wallMs: number): View {
+  try {
+    return withOtherChanges(view, subject, wallMs)
+  } catch (error) {
+    // A stack that is too large for a revision still has a timeline.
+    if (error instanceof SwarmError) return view
+    throw error
+  }
+}
+
 /** A revision comes after the points of all earlier ones, whatever the clock has said. */
-function listDeployments(view: View, name: string): readonly Event[] {
+function listDeployments(view: View, name: string, history: Stack['history']): readonly Event[] {
   const revisions = listRevisions(view, name)
   const lasts = listLastPoints(view, name)
   const events: Event[] = []
-  for (const { number, createdMs, author, changes } of revisions[0]?.history.toReversed() ?? []) {
+  for (const { number, createdMs, author, changes } of history.toReversed()) {
     const before = lasts.get(number - 1)
     const { verification } = revisions.find(({ revision }) => revision === number) ?? {}
     const times = [events.at(-1)?.ms, before?.takenMs, verification?.startedClusterMs]
@@ -172,6 +198,13 @@ function listRewinds(view: View, volumes: readonly SwarmVolume[]): readonly Even
   })
 }
 
+function listLeftOut(view: View, subject: Subject, rewindId: string): readonly string[] {
+  const left = subject.volumes.filter(
+    (each) => !stateOf(each).outcomes.some(({ id }) => id === rewindId),
+  )
+  return [...left.map(describeKept), ...listUncovered(view, subject, 0)]
+}
+
 function findUndoId(volumes: readonly SwarmVolume[], rewindId: string): string | undefined {
   const outcomes = volumes.flatMap((each) => stateOf(each).outcomes)
   return outcomes.find(({ id, undoId }) => id === rewindId && undoId !== '')?.undoId
@@ -191,7 +224,7 @@ function groupById<T extends { readonly id: string }>(
 }
 
 function describeVolume(view: View, volume: SwarmVolume, wallMs: number): TimelineVolume {
-  const { wish, round, rewind, error, storedBytes } = stateOf(volume)
+  const { wish, round, trial, rewind = trial, error, storedBytes } = stateOf(volume)
   return {
     Name: volume.name,
     Method: getMethod(view, volume),
@@ -206,11 +239,16 @@ function describeVolume(view: View, volume: SwarmVolume, wallMs: number): Timeli
 }
 
 export function describeProgress(volume: SwarmVolume): string | undefined {
-  const { wish, round, rewind, jobs } = stateOf(volume)
-  if (!(wish ?? round ?? rewind)) return undefined
+  const { wish, round, rewind, trial, jobs } = stateOf(volume)
+  if (!(wish ?? round ?? rewind ?? trial)) return undefined
   const ofOperation = volume.jobs.find(({ isOfOperation }) => isOfOperation)?.report
   const { bytes = 0, totalBytes = 0 } = jobs.find((job) => job.totalBytes > 0) ?? ofOperation ?? {}
-  const step = rewind ? PHASES[rewind.phase] : 'making a checkpoint'
+  const making = round?.step === 'backup' ? 'making a backup' : 'making a checkpoint'
+  const step = trial
+    ? 'checking the point, while the tasks run'
+    : rewind
+      ? PHASES[rewind.phase]
+      : making
   const amount = totalBytes > 0 ? `: ${formatBytes(bytes)} of ${formatBytes(totalBytes)}` : ''
   return `${step}${amount}${rewind?.obstacle ? ` (${rewind.obstacle})` : ''}`
 }

@@ -9,6 +9,7 @@ import { type Invocation, readFlag } from '../command.ts'
 import { askToContinue } from '../confirm.ts'
 import { awaitRestoreVerdicts } from '../service/verdict.ts'
 import { waitForStack } from '../stack/wait-for-stack.ts'
+import { escapeLine } from '../text/control-characters.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { formatMoment, parseMoment } from '../volume/moment.ts'
@@ -72,7 +73,14 @@ export async function goBack(
   const outcome = timeline?.Rewinds.find((each) => each.ID === ID)
   if (flags.has('json'))
     world.print(
-      JSON.stringify({ Name: name, ID, ...plan.Request, Revision: plan.Revision, ...outcome }),
+      JSON.stringify({
+        Name: name,
+        ID,
+        ...plan.Request,
+        Revision: plan.Revision,
+        ...outcome,
+        Uncovered: plan.Uncovered,
+      }),
     )
   if (outcome?.Error !== undefined)
     throw refusal(describeFailure(subject, outcome), 'failed-precondition')
@@ -122,15 +130,22 @@ async function confirmPlan(
 
 function describeSuccess(
   subject: Subject,
-  { Revision, Left = [], LeftJobs = [] }: RewindPlan,
+  { Revision, Request, Uncovered = [], IsMixed, LeftJobs = [] }: RewindPlan,
   { Undo }: RewindOutcomeJson,
 ): string {
   const { kind, name } = subject
-  const jobs = LeftJobs.map((job) => ` Job ${job} has not come back.`).join('')
-  const what =
+  const volumes = Request.Sources.map(({ Volume }) => Volume).join(', ')
+  const data =
+    IsMixed || Uncovered.length > 0
+      ? `again, and earlier data in ${volumes}${IsMixed ? ', which is not from one instant' : ''}`
+      : 'and its data again'
+  const what = [
     kind === 'stack'
-      ? `Stack ${name} has revision ${Revision} and its data again${Left.length > 0 ? `, except in ${Left.join(', ')}` : ''}.${jobs}`
-      : `Volume ${name} has its earlier data again.`
+      ? `Stack ${name} has revision ${Revision} ${data}.`
+      : `Volume ${name} has its earlier data again.`,
+    ...Uncovered.map((place) => `This did not go back: ${escapeLine(place)}.`),
+    ...LeftJobs.map((job) => `Job ${job} has not come back.`),
+  ].join('\n')
   return Undo === undefined ? what : `${what}\nTo undo this, run: ${formatUndo(subject, Undo)}`
 }
 

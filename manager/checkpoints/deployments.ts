@@ -232,7 +232,10 @@ function runsAlready(view: View, service: Service): boolean {
 }
 
 function refuseRewinding(view: View, stack: string | undefined): void {
-  const [volume] = stack === undefined ? [] : view.volumes.by('rewind', stack)
+  const volume = (stack === undefined ? [] : listSet(view, stack)).find((each) => {
+    const { rewind, trial } = stateOf(each)
+    return (rewind ?? trial)?.stack === stack
+  })
   if (volume !== undefined)
     throw refusal(
       `stack ${stack} is going back to an earlier point: wait until 'tsswarm stack timeline ${stack}' shows the result, or end it with 'tsswarm volume cancel ${volume.name}'`,

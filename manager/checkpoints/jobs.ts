@@ -3,7 +3,7 @@
  * its next job. Every job's result lists what its node has, so the store follows the disks: a node
  * may delete checkpoints for lack of room, and a restored swarm learns of the later ones.
  */
-import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import {
   type Checkpoint,
@@ -15,7 +15,7 @@ import {
 } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getIdWallMs, thinOut } from '../../rules/data/checkpoints.ts'
-import { listPinned } from '../model/checkpoints/points.ts'
+import { isFinal, listPinned } from '../model/checkpoints/points.ts'
 import { keepsCheckpoints, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
@@ -23,12 +23,15 @@ import { isOfRemovedFiles } from '../volumes/removed/checkpoints.ts'
 import type { Moment } from '../volumes/step.ts'
 import { listRewindJobs, withRewindResult } from './rewind-steps.ts'
 import { withRoundResult } from './rounds.ts'
+import { listTrialJobs, withTrialResult } from './trials.ts'
 
 export type Wish = Pick<CheckpointJob, 'nodeId' | 'step'> & Partial<CheckpointJob>
 
 const RETRY_MS = 5 * MINUTE_MS
 /** A rewind waits for its copies. */
 const URGENT_RETRY_MS = 5 * SECOND_MS
+/** The loss of a point is a problem for this long. */
+const LOST_MS = HOUR_MS
 
 export function takeResults(moment: Moment, volume: SwarmVolume): SwarmVolume {
   return stateOf(volume).jobs.reduce(
@@ -39,14 +42,18 @@ export function takeResults(moment: Moment, volume: SwarmVolume): SwarmVolume {
 
 /** Marks the checkpoints whose time is over, and forgets those that no node has any more. */
 export function thin({ view, now }: Moment, volume: SwarmVolume): SwarmVolume {
-  const { points, failures } = stateOf(volume)
-  if (points.length + failures.length === 0) return volume
+  const { points, failures, lost } = stateOf(volume)
+  if (points.length + failures.length + lost.length === 0) return volume
   const exists = (id: string): boolean => view.nodes.get(id) !== undefined
   const isOff = volume.isForgotten || !volume.nodeId || volume.settings?.checkpoints === false
   const present = points.filter(({ isDropped }) => !isDropped && !isOff)
   const kept = thinOut(present, now)
   const pinned = listPinned(volume)
+  const gone = [...kept]
+    .filter((point) => isFinal(point) && point.backupId === '' && !point.nodeIds.some(exists))
+    .map((point) => ({ ...point, nodeIds: [], takenMs: now }))
   return withState(volume, {
+    lost: [...lost.filter(({ takenMs }) => !isOff && now < takenMs + LOST_MS), ...gone],
     failures: failures.filter(({ nodeId }) => exists(nodeId)),
     points: points
       .map((point) => ({
@@ -65,7 +72,7 @@ export function issueJobs(moment: Moment, volume: SwarmVolume): SwarmVolume {
   const checkpointId = round?.point?.id ?? ''
   const own: readonly Wish[] = isTaking
     ? [{ nodeId: volume.nodeId, step: round.step, checkpointId }]
-    : listRewindJobs(moment, volume)
+    : [...listRewindJobs(moment, volume), ...listTrialJobs(view, volume)]
   // A round's own jobs delete what is due, which saves a job on each node.
   const wishes = [
     ...own,
@@ -79,7 +86,7 @@ export function issueJobs(moment: Moment, volume: SwarmVolume): SwarmVolume {
       if (first === undefined || !keepsCheckpoints(view, nodeId)) return []
       if (!isNodeUp(view, nodeId))
         return present.filter((job) => job.nodeId === nodeId && job.step === 'tidy')
-      if (own.includes(first) && round?.isStepDone) return []
+      if (isTaking && own.includes(first) && round.isStepDone) return []
       // A copy that has begun gives way only to a round or a rewind.
       const tolerated = own.includes(first) ? [first] : [first, ...rest]
       const running = present.find((job) => tolerated.some((wish) => isFor(job, wish)))
@@ -164,6 +171,8 @@ function takeResult(
   const volume = withState(stored, { jobs: jobs.filter(({ id }) => id !== job.id) })
   const listed = (each: SwarmVolume): SwarmVolume =>
     said.isListed ? withHeld(moment, each, nodeId, said) : each
+  if (step === 'verify' && stateOf(volume).trial)
+    return listed(withTrialResult(volume, nodeId, error))
   if (step === 'verify' || step === 'rewind')
     return listed(withRewindResult(moment, volume, job, error))
   if (step === 'fetch' || step === 'tidy') return listed(withFailure(moment, volume, job, result))

@@ -7,7 +7,7 @@ import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey } from '../../rules/data/checkpoints.ts'
-import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import { isGoingBack, isRewinding } from '../model/checkpoints/rewinding.ts'
 import { isAwaited, listSet, listUncovered, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { type KeyOutcome, newReconciler } from '../orchestrator/reconciler.ts'
 import { earlier } from '../orchestrator/timers.ts'
@@ -19,6 +19,7 @@ import { failRuns } from './failures.ts'
 import { issueJobs, takeResults, thin } from './jobs.ts'
 import { advanceRewind } from './rewinds.ts'
 import { advanceRounds, withWish } from './rounds.ts'
+import { endTrial } from './trials.ts'
 
 /** The loop does not watch the nodes, so a set with work under way is checked this often. */
 const BUSY_CHECK_MS = SECOND_MS
@@ -57,6 +58,11 @@ function reconcileSet(
   stored: readonly SwarmVolume[],
   handleWrite: Handle<WriteRequest>,
 ): KeyOutcome {
+  const tried = endTrial(round, stored, handleWrite)
+  if (tried !== undefined) {
+    const failed = tried.volumes.map((volume) => storeVolume(round.view, volume))
+    return { changes: tried.changes ?? failed, nextMs: round.now }
+  }
   const asked = withRunWishes(round, stored)
   const reported = asked.map((volume) => takeResults(round, volume))
   const rewinds = Map.groupBy(
@@ -86,7 +92,7 @@ function withRunWishes(round: Round, volumes: readonly SwarmVolume[]): readonly 
   const uncovered = new Set(
     [...view.tasks.by('run', 'held')].flatMap((task) => listUncovered(view, task)),
   )
-  const isDue = !volumes.some((volume) => isAwaited(volume) || isRewinding(volume))
+  const isDue = !volumes.some((volume) => isAwaited(volume) || isGoingBack(volume))
   return volumes.map((each) =>
     isDue && uncovered.has(each) ? withWish(each, 'job', round, { isRequired: true }) : each,
   )
@@ -104,8 +110,8 @@ function noteRelease({ view, now }: Round, volume: SwarmVolume): SwarmVolume {
 }
 
 function findNextMs({ now }: Round, volume: SwarmVolume): number | undefined {
-  const { wish, round, jobs, rewind, nextMs, points } = stateOf(volume)
-  if (wish ?? round ?? rewind ?? jobs[0]) return now + BUSY_CHECK_MS
+  const { wish, round, jobs, rewind, trial, nextMs, points, lost } = stateOf(volume)
+  if (wish ?? round ?? rewind ?? trial ?? jobs[0]) return now + BUSY_CHECK_MS
   if (nextMs > now) return nextMs
-  return nextMs > 0 || points.length > 0 ? now + CHECKPOINT_EVERY_MS : undefined
+  return nextMs > 0 || points.length + lost.length > 0 ? now + CHECKPOINT_EVERY_MS : undefined
 }

@@ -12,20 +12,15 @@ import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getSetKey, UNDO_POINTS_MAX } from '../../rules/data/checkpoints.ts'
 import { findRevisionOf } from '../model/checkpoints/origin.ts'
-import { findPointById, findSourcePoint, listPoints } from '../model/checkpoints/points.ts'
+import { findSourcePoint, listPoints } from '../model/checkpoints/points.ts'
 import { describeLostRevision, findRevisionAt } from '../model/checkpoints/revisions.ts'
 import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
-import {
-  findObstacle,
-  getMethod,
-  listSet,
-  wantsCheckpoints,
-  withState,
-} from '../model/checkpoints/sets.ts'
+import { getMethod, listSet, stateOf, withState } from '../model/checkpoints/sets.ts'
+import { isHeldBack } from '../model/cluster-version.ts'
 import { isProduction } from '../model/production.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
-import { getClusterEpoch, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
+import { getClusterEpoch } from '../model/volumes/mirror-link.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
 import { Draft } from '../store/draft.ts'
@@ -34,7 +29,7 @@ import type { View } from '../store/view.ts'
 import { abandonOperation } from '../volumes/operations.ts'
 import { getVolume } from '../volumes/requests.ts'
 import { storeVolume } from '../volumes/transitions.ts'
-import { planRestore } from './rewind-steps.ts'
+import { goesBackInPlace, planRestore } from './rewind-steps.ts'
 import { rollBack } from './rewinds.ts'
 import { withWish } from './rounds.ts'
 
@@ -63,10 +58,10 @@ function take(view: View, { stack, volume }: CheckpointChange, context: HandlerC
         ? `${subject} checkpoints, which need a mirror, or backups of one instant: see 'tsswarm doctor'`
         : "checkpoints need the production settings: run 'tsswarm swarm update --production'",
     )
-  for (const each of volumes.filter(isRewinding)) refuse(`${describeRewinding(each)}: wait for it`)
+  for (const each of volumes) refuseRewinding(each)
   // Without its error, a volume whose checkpoints have failed tries again, and takes no backup instead.
   const changes = volumes.map((each) =>
-    storeVolume(view, withWish(withState(each, { error: '' }), 'request', context)),
+    storeVolume(view, withWish(withState(each, { error: '', lost: [] }), 'request', context)),
   )
   return { changes, reply: {} }
 }
@@ -83,8 +78,16 @@ function beginRewind(
     throw refusal('the request must name one point for each volume')
   const draft = new Draft(view)
   const revision = stack === '' ? 0 : getRevision(draft, request, context)
+  const tried = context.isOfRewind
+    ? stateOf(getVolume(view, sources[0]?.volume ?? '')).trial
+    : undefined
+  // The nodes check the checkpoints first. The loop then repeats this request (`trials.ts`).
+  const isTrial =
+    tried === undefined &&
+    sources.some(({ checkpointId }) => checkpointId !== '') &&
+    !isHeldBack(view, 'rewind-trials')
   const begun = {
-    id: newId(random),
+    id: tried?.id ?? newId(random),
     stack,
     revision,
     identity,
@@ -92,22 +95,25 @@ function beginRewind(
     clusterEpoch: getClusterEpoch(view),
   }
   const rewind: Rewind = { ...emptyRewind, ...begun, startedMs: now, phaseMs: now }
-  for (const each of stack ? listSet(view, stack) : []) refuseRewinding(each)
+  for (const each of stack ? listSet(view, stack) : []) refuseRewinding(each, tried)
   const moment = { ...context, view: draft.view }
-  const trial = rollBack(moment, rewind, handleWrite)
-  if (typeof trial === 'string') refuse(trial)
+  const rolledBack = rollBack(moment, rewind, handleWrite)
+  if (typeof rolledBack === 'string') refuse(rolledBack)
   const volumes = sources.map((source) => {
     const stored = getVolume(view, source.volume)
     if (stack ? getSetKey(stored) !== stack : stored.name !== request.volume)
       throw refusal(`volume ${stored.name} does not belong to ${stack || request.volume}`)
-    refuseRewinding(stored)
+    refuseRewinding(stored, tried)
     refuseLossOfUndo(view, stored, source)
     const volume = stored.operation?.kind === 'backup' ? abandonOperation(moment, stored) : stored
     const isInPlace = goesBackInPlace(view, volume, source)
     const obstacle =
       findHindrance(volume, source) ?? (isInPlace || planRestore(view, volume, { source }))
     if (typeof obstacle === 'string') refuse(`volume ${volume.name} cannot go back: ${obstacle}`)
-    return withState(volume, { rewind: { ...rewind, source, isInPlace } })
+    const own = { ...rewind, source, isInPlace }
+    return isTrial
+      ? withState(stored, { trial: own })
+      : withState(volume, { rewind: own, trial: undefined })
   })
   const changes = [...draft.changes, ...volumes.map((volume) => storeVolume(view, volume))]
   return { changes, reply: { id: rewind.id } }
@@ -153,20 +159,6 @@ function getRevision(
   return (revision || own) ?? refuse(describeLostRevision(stack))
 }
 
-/** Both sides need the checkpoint, because the mirror must finish if the home is lost half-way. */
-function goesBackInPlace(view: View, volume: SwarmVolume, { checkpointId }: RewindSource): boolean {
-  const { nodeId, mirror, usage } = volume
-  const { nodeIds = [], sizeBytes = 0 } = findPointById(volume, checkpointId) ?? {}
-  const sides = mirror && hasCompleteMirror(volume) ? [nodeId, mirror.nodeId] : [nodeId]
-  const newest = volume.checkpoints?.points.findLast((each) => each.nodeIds.includes(nodeId))
-  return (
-    wantsCheckpoints(view, volume) &&
-    findObstacle(view, volume) === undefined &&
-    sides.every((id) => nodeIds.includes(id)) &&
-    sizeBytes <= Math.max(usage?.capacityBytes ?? 0, newest?.sizeBytes ?? 0)
-  )
-}
-
 function findHindrance(volume: SwarmVolume, source: RewindSource): string | undefined {
   const { name, operation, nodeId } = volume
   if (source.checkpointId === '' && !BACKUP_ID.test(source.backupId)) return 'no point is named'
@@ -176,8 +168,9 @@ function findHindrance(volume: SwarmVolume, source: RewindSource): string | unde
   return nodeId === '' ? 'it has no home' : undefined
 }
 
-function refuseRewinding(volume: SwarmVolume): void {
-  if (isRewinding(volume))
+function refuseRewinding(volume: SwarmVolume, tried?: Rewind): void {
+  const { trial } = stateOf(volume)
+  if (isRewinding(volume) || (trial !== undefined && trial.id !== tried?.id))
     refuse(`${describeRewinding(volume)}: wait, or run 'tsswarm volume cancel ${volume.name}'`)
 }
 

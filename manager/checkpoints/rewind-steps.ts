@@ -3,13 +3,14 @@
  * mirror, or a `restore` operation gives it a new copy. `rewinds.ts` moves all volumes along.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
-import type { CheckpointJob, Rewind } from '../../proto/gen/checkpoints.ts'
+import type { CheckpointJob, Rewind, RewindSource } from '../../proto/gen/checkpoints.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeOperation } from '../../proto/gen/volumes.ts'
 import { findPointById, hasPoint } from '../model/checkpoints/points.ts'
 import { planCheckpointRestore } from '../model/checkpoints/restore-plan.ts'
-import { findObstacle, stateOf, withState } from '../model/checkpoints/sets.ts'
+import { findObstacle, stateOf, wantsCheckpoints, withState } from '../model/checkpoints/sets.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
+import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import type { View } from '../store/view.ts'
 import { beginOperation } from '../volumes/operations.ts'
 import { chooseRestoreNode, listRestoreNodes } from '../volumes/restores.ts'
@@ -28,6 +29,24 @@ export function withRewind(volume: SwarmVolume, part: Partial<Rewind>): SwarmVol
 /** Returns the nodes whose block files a rewind in place changes. Either can finish it alone. */
 export function listSides({ nodeId, mirror }: SwarmVolume): readonly string[] {
   return mirror?.link ? [nodeId, mirror.nodeId] : [nodeId]
+}
+
+/** Both sides need the checkpoint, because the mirror must finish if the home is lost half-way. */
+export function goesBackInPlace(
+  view: View,
+  volume: SwarmVolume,
+  { checkpointId }: RewindSource,
+): boolean {
+  const { nodeId, mirror, usage } = volume
+  const { nodeIds = [], sizeBytes = 0 } = findPointById(volume, checkpointId) ?? {}
+  const sides = mirror && hasCompleteMirror(volume) ? [nodeId, mirror.nodeId] : [nodeId]
+  const newest = volume.checkpoints?.points.findLast((each) => each.nodeIds.includes(nodeId))
+  return (
+    wantsCheckpoints(view, volume) &&
+    findObstacle(view, volume) === undefined &&
+    sides.every((id) => nodeIds.includes(id)) &&
+    sizeBytes <= Math.max(usage?.capacityBytes ?? 0, newest?.sizeBytes ?? 0)
+  )
 }
 
 /** Returns whether the volume's home could begin to go back in place now. */
@@ -105,7 +124,7 @@ export function planRestore(
   const { checkpointId = '', backupId = '' } = source ?? {}
   if (checkpointId !== '') {
     const point = findPointById(volume, checkpointId)
-    if (point === undefined) return `its checkpoint ${checkpointId} is gone`
+    if (!point?.nodeIds.length) return `its checkpoint ${checkpointId} is gone`
     return planCheckpointRestore(view, volume, point, { volume })
   }
   const destination = volume.settings?.backup?.destination

@@ -181,7 +181,6 @@ describe('a rewind that has not begun to write', () => {
   test.each<[string, (swarm: CheckpointSwarm) => unknown]>([
     ['its present data got no checkpoint: n1: no room', (swarm) => swarm.broken.add('save')],
     ['n2: no room', (swarm) => swarm.broken.add('verify on n2')],
-    ['its checkpoint is gone', (swarm) => ['n1', 'n2'].map((id) => swarm.kept(id).clear())],
   ])('changes nothing if it fails with: %s', (error, spoil) => {
     const swarm = newSwarm()
 
@@ -211,7 +210,7 @@ describe('a rewind that has not begun to write', () => {
     swarm.rewind()
 
     const { undoId } = swarm.state().outcomes[0] ?? {}
-    const first = swarm.answered.find(({ kind }) => kind === 'checkpoint')?.checkpoint
+    const first = swarm.answered.find((each) => each.checkpoint?.step === 'prepare')?.checkpoint
     expect(first?.pinnedIds).toContain(undoId)
   })
 

@@ -13,7 +13,7 @@ import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/
 import type { Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { findSourcePoint, hasPoint } from '../model/checkpoints/points.ts'
+import { findPointById, findSourcePoint, hasPoint } from '../model/checkpoints/points.ts'
 import { hasVoidRewind } from '../model/checkpoints/rewinding.ts'
 import { findObstacle, getMethod, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
@@ -55,6 +55,8 @@ export function advanceRewind(
   if (failed !== undefined) return end(`volume ${failed.name}: ${stateOf(failed).rewind?.error}`)
   if (members.some((volume) => hasVoidRewind(moment.view, volume)))
     return end('the managers have lost their latest state')
+  const lost = rewind.phase === 'writing' ? undefined : members.find(hasLostSource)
+  if (lost !== undefined) return end(`volume ${lost.name}: its checkpoint is gone`)
   switch (rewind.phase) {
     case 'stopping': {
       const next = awaitStop(moment, members, rewind)
@@ -92,13 +94,7 @@ export function rollBack(
   if (stack === '') return []
   const { view, now, wallMs, random } = moment
   const stackRollback = { ...emptyStackRollback, name: stack, revision }
-  const plain: WriteRequest = {
-    caller: emptyCaller,
-    body: { kind: 'stackRollback', stackRollback },
-  }
-  const request: WriteRequest = identity
-    ? { ...plain, body: { kind: 'restricted', restricted: { identity, request: plain } } }
-    : plain
+  const request = onBehalfOf(identity, { kind: 'stackRollback', stackRollback })
   const context = { now, wallMs, random, caller: emptyCaller, managers: [], isOfRewind: true }
   try {
     const told = { ...context, author: author || undefined, reason: 'its data went back' }
@@ -124,6 +120,14 @@ export function rollBack(
     if (error instanceof SwarmError) return error.message
     throw error
   }
+}
+
+/** Returns a request with the rights of the user who has asked for the rewind. */
+export function onBehalfOf(identity: Rewind['identity'], body: WriteRequest['body']): WriteRequest {
+  const plain: WriteRequest = { caller: emptyCaller, body }
+  return identity
+    ? { ...plain, body: { kind: 'restricted', restricted: { identity, request: plain } } }
+    : plain
 }
 
 function listStackTasks(view: View, stack: string): readonly Task[] {
@@ -191,6 +195,11 @@ function awaitSave(moment: Moment, members: Volumes): Volumes {
   )
 }
 
+function hasLostSource(volume: SwarmVolume): boolean {
+  const { isInPlace, source } = stateOf(volume).rewind ?? {}
+  return isInPlace === true && !findPointById(volume, source?.checkpointId ?? '')?.nodeIds.length
+}
+
 /** After a failover, the new home may lack the checkpoint of the present data. */
 function hasMoved(volume: SwarmVolume): boolean {
   const { isInPlace, epoch } = stateOf(volume).rewind ?? {}
@@ -233,10 +242,13 @@ function isWritten(volume: SwarmVolume): boolean {
   return isInPlace ? writtenEpoch === volume.epoch : writtenEpoch > 0
 }
 
-function withEnd({ now, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
-  const { rewind, outcomes, wish } = stateOf(volume)
-  if (rewind === undefined) return volume
-  const { id, undoId, author, stack, source, phase, operationId } = rewind
+export function withOutcome(
+  { now, wallMs }: Moment,
+  volume: SwarmVolume,
+  rewind: Rewind,
+  error: string,
+): SwarmVolume {
+  const { id, undoId, author, stack, source, phase } = rewind
   const hasBegun = phase === 'writing'
   const epoch = rewind.isInPlace ? 0 : rewind.epoch
   const targetWallMs = source?.wallMs ?? 0
@@ -253,19 +265,29 @@ function withEnd({ now, wallMs }: Moment, volume: SwarmVolume, error: string): S
     stack,
     epoch,
   }
+  return withState(volume, {
+    outcomes: [...stateOf(volume).outcomes, outcome].slice(-OUTCOMES_MAX),
+  })
+}
+
+function withEnd(moment: Moment, volume: SwarmVolume, error: string): SwarmVolume {
+  const { now, wallMs } = moment
+  const { rewind, wish } = stateOf(volume)
+  if (rewind === undefined) return volume
+  const { phase, operationId } = rewind
+  const hasBegun = phase === 'writing'
   const { operation, usage } = volume
   // A checkpoint that has waited for the rewind holds the rewound data, so it gets the present time.
   const renewed = hasBegun && { asOfWallMs: wallMs }
   const ended = withState(
     {
-      ...volume,
+      ...withOutcome(moment, volume, rewind, error),
       operation: operation?.id === operationId ? { ...operation, ...CANCELLED } : operation,
       usage: usage && { ...usage, nextMs: 0 },
     },
     {
       rewind: undefined,
       wish: wish?.cause === 'rewind' ? undefined : wish && { ...wish, ...renewed },
-      outcomes: [...outcomes, outcome].slice(-OUTCOMES_MAX),
     },
   )
   if (!hasBegun) return ended

@@ -24,7 +24,7 @@ import { isWanted } from '../../proto/task-state.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
 import { getOrigin } from '../model/checkpoints/origin.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
-import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import { isGoingBack, isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
   type CheckpointMethod,
   findObstacle,
@@ -364,7 +364,7 @@ function beginIfDue(moment: Moment, volumes: Volumes): Volumes {
   const used = volumes.filter((each) => each.users.length > 0 && wantsCheckpoints(view, each))
   const known = used.flatMap((volume) => stateOf(volume).nextMs || [])
   const dueMs = known.length === 0 ? now + FIRST_MS : Math.min(...known)
-  const isDue = now >= dueMs && !volumes.some(isRewinding)
+  const isDue = now >= dueMs && !volumes.some(isGoingBack)
   const takers = used.filter((each) => isDue && !stateOf(each).round && !findObstacle(view, each))
   const [first] = takers
   const point =

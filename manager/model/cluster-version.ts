@@ -15,6 +15,7 @@ export const OLDEST_VERSION: number = OLDEST_RELEASE.clusterVersion
 /** What the managers of the previous version do not do, or do only in some swarms. */
 export type NewBehaviour =
   | 'closed-ports'
+  | 'rewind-trials'
   | 'backup-sets'
   | 'start-first'
   | 'volume-defaults'

@@ -425,7 +425,9 @@ function refuseExisting({ name, nodeId }: SwarmVolume, mayReplace: boolean): voi
 }
 
 function cancel(view: View, volume: SwarmVolume): Handled {
-  const { rewind } = stateOf(volume)
+  const { rewind, trial } = stateOf(volume)
+  if (trial !== undefined)
+    return store(view, [withState(volume, { trial: { ...trial, error: CANCELLED.error } })])
   if (rewind !== undefined) {
     const warning = `some data may have gone back already: see 'tsswarm volume timeline ${volume.name}'`
     const cancelled = withState(volume, { rewind: { ...rewind, error: CANCELLED.error } })

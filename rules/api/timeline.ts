@@ -40,6 +40,7 @@ const RewindOutcomeJson = object(
     HasBegun: about(flag, 'with Error: whether services or data have changed'),
     Stack: about(text, 'absent if only one volume went back'),
     Undo: about(text, 'the point with the data that was replaced'),
+    Uncovered: about(texts, "the data that has not gone back; only for a stack's newest success"),
   },
 )
 
@@ -100,6 +101,11 @@ const RewindPlan = object(
   {
     Revision: about(integer, 'the one that the services get'),
     Left: about(texts, 'the volumes that keep their present data'),
+    Uncovered: about(
+      texts,
+      'all data that does not go back, such as bind mounts and the volumes in Left',
+    ),
+    IsMixed: about(flag, 'whether the points of the volumes are from different instants'),
     LeftJobs: about(
       texts,
       'the jobs of the revision that do not come back, because they would run',

@@ -166,7 +166,7 @@ function Progress({ subject, returning, mayChange, opens }) {
 /** `subject` is what went back, which may not be that of the page. @param {{ subject: Subject, outcome: RewindOutcomeJson, mayGoBack: boolean, opens: Opens }} props */
 function Outcome({ subject, outcome, mayGoBack, opens }) {
   const { name } = subject
-  const { Error: error, HasBegun, Undo, TargetAt, EndedAt } = outcome
+  const { Error: error, HasBegun, Undo, TargetAt, EndedAt, Uncovered = [] } = outcome
   const failure = HasBegun ? 'may have gone back only in part' : 'did not go back, and is as it was'
   const undo = {
     subject,
@@ -180,6 +180,7 @@ function Outcome({ subject, outcome, mayGoBack, opens }) {
           ? html`<p><strong>${name} ${failure}:</strong> ${error}</p>`
           : html`<p><strong>${name} has gone back to ${formatTime(TargetAt)}.</strong> That was <${Ago} ms=${Date.parse(EndedAt)} />.${Undo && ' The data that it replaced is saved.'}</p>`
       }
+      ${Uncovered.map((place) => html`<p>This did not go back: ${place}.</p>`)}
       ${Undo && mayGoBack && (!error || HasBegun) && html`<button ...${opens(GoBackDialog, undo)}>Undo</button>`}
     </div>`
 }

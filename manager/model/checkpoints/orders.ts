@@ -51,7 +51,7 @@ export function withCheckpointReport(
 
 function toOrder(view: View, volume: SwarmVolume, job: CheckpointJob): VolumeOrder {
   const { id: volumeId, name, epoch } = volume
-  const { round } = stateOf(volume)
+  const { round, trial } = stateOf(volume)
   const { step, checkpointId, dropIds } = job
   const from = view.nodes.get(job.sourceNodeId)
   return {
@@ -68,7 +68,7 @@ function toOrder(view: View, volume: SwarmVolume, job: CheckpointJob): VolumeOrd
       dropIds,
       pinnedIds: listPinned(volume),
       keptIds: listKept(volume),
-      isEarly: false,
+      isEarly: step === 'verify' && trial !== undefined,
       isAlone: round?.isAlone ?? false,
       // After a restore of the managers, a task that they do not know may still be stopping.
       awaitsStops: step === 'prepare' && round?.point?.cause === 'rewind',

@@ -67,13 +67,13 @@ export function listKept(volume: SwarmVolume): readonly string[] {
 
 /** Returns the backups that retention must spare. */
 export function listPinnedBackups(volume: SwarmVolume): readonly string[] {
-  const { points, rewind } = stateOf(volume)
-  return [...points, rewind?.source].flatMap((each) => each?.backupId || [])
+  const { points, rewind, trial } = stateOf(volume)
+  return [...points, (rewind ?? trial)?.source].flatMap((each) => each?.backupId || [])
 }
 
 /** Returns the checkpoints that a rewind needs. That of the present data counts before it is made. */
 export function listPinned(volume: SwarmVolume): readonly string[] {
-  const { rewind, round, points } = stateOf(volume)
+  const { round, points, trial, rewind = trial } = stateOf(volume)
   const unfinished = listUnfinished(volume)
   if (rewind === undefined) return unfinished
   const own = [...points, round?.point].flatMap((point) =>

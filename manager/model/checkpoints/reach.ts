@@ -53,6 +53,30 @@ export function listCheckpointProblems(
   volume: SwarmVolume,
   wallMs: number,
 ): readonly CheckpointProblem[] {
+  return [...listLosses(volume), ...listObstacles(view, volume, wallMs)]
+}
+
+function listLosses(volume: SwarmVolume): readonly CheckpointProblem[] {
+  const { name } = volume
+  const points = stateOf(volume).lost.map(({ id, cause }) =>
+    cause === 'rewind' ? `${id} that undoes a going back` : `${id} from before a ${cause}`,
+  )
+  if (points.length === 0) return []
+  return [
+    {
+      severity: 'problem',
+      message: `volume ${name} has lost the checkpoint ${points.join(', and ')}: no node has that data any more`,
+      advice: `make room on its nodes if their disks are full, see what is left with 'tsswarm volume timeline ${name}', and run 'tsswarm volume checkpoint ${name}' to end this report`,
+      stopsTasks: false,
+    },
+  ]
+}
+
+function listObstacles(
+  view: View,
+  volume: SwarmVolume,
+  wallMs: number,
+): readonly CheckpointProblem[] {
   const { name, users, meta } = volume
   const { rewind, error, failures, points } = stateOf(volume)
   if (rewind?.obstacle)

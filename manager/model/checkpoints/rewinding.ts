@@ -8,6 +8,11 @@ export function isRewinding({ checkpoints }: SwarmVolume): boolean {
   return checkpoints?.rewind !== undefined
 }
 
+/** This includes the trial of a rewind, during which the tasks still run. */
+export function isGoingBack(volume: SwarmVolume): boolean {
+  return isRewinding(volume) || volume.checkpoints?.trial !== undefined
+}
+
 /** A restore of the swarm, or `--force-new-cluster`, may have lost the entry that ended the rewind. */
 export function hasVoidRewind(view: View, { checkpoints }: SwarmVolume): boolean {
   const [cluster] = view.clusters.list()
