@@ -19,6 +19,7 @@ import { usageError } from '../usage-error.ts'
 import { describeBytes, describeStep, describeSuccess } from '../volume/phrases.ts'
 import { readPassword } from './password.ts'
 import { printReport, upload } from './report.ts'
+import { judgeRestoredData } from './restored-data.ts'
 
 const POLL_INTERVAL_MS = 250
 /** A volume that has a reason to wait for this long needs the user. */
@@ -66,6 +67,10 @@ export async function restoreSwarm(
   await untilInterrupted(world, (signal) =>
     waitForVolumes(given, listNames(plan, 'Volumes', 'backup'), signal),
   )
+  const { notes, failures } = judgeRestoredData(await client.ask('GET /volumes', {}))
+  for (const note of notes) world.warn(note)
+  if (failures.length > 0)
+    throw new Error(['the swarm is restored, but:', ...failures].join('\n  '))
   if (!isJson)
     world.print("The services are starting: see 'tsswarm service ls' and 'tsswarm doctor'.")
 }

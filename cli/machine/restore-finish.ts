@@ -9,6 +9,7 @@ import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
 import { backUp } from '../backup/production.ts'
+import { type Ending, judgeRestoredData } from '../backup/restored-data.ts'
 import { retryOnConflict } from '../client.ts'
 import type { World } from '../command.ts'
 import { describeSuccess } from '../volume/phrases.ts'
@@ -17,7 +18,6 @@ import type { Host } from './prepare.ts'
 import type { Progress } from './progress.ts'
 import { callDaemon, deleteNode, listNodes, newAsker, updateNode } from './remote-daemon.ts'
 import { nameOfNode } from './removal-checks.ts'
-import { type Ending, judgeRestoredData } from './restore-data.ts'
 import {
   listMissingCopies,
   listMissingVolumes,
@@ -94,6 +94,9 @@ export async function finishRestore(session: Session, restore: Restore): Promise
       "The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.",
     )
   failures.push(...data.failures)
+  // The leader has probed the routes since their services started.
+  for (const { Key, Title, Fix } of await client.ask('GET /problems', {}))
+    if (Key.startsWith('failing-routes ')) failures.push(`${Title}: ${Fix}`)
   // The volumes that are back need their backups, even if others are missing.
   if (!restore.isDrill) failures.push(...(await resume(session)))
   return { notes, failures }

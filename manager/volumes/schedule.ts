@@ -15,9 +15,10 @@ import { newError } from '../../rules/reasons/codes.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasPausedBackups } from '../model/backup-schedule.ts'
 import { getPresentMarks } from '../model/backups/code.ts'
+import { findDatabase, needsSnapshotForDatabase } from '../model/backups/databases.ts'
 import { findBackupTurnMs } from '../model/backups/queue.ts'
 import { canFormSet, getStage, listPartners } from '../model/backups/sets.ts'
-import { wantsCheckpoints, withState } from '../model/checkpoints/sets.ts'
+import { canSnapshot, wantsCheckpoints, withState } from '../model/checkpoints/sets.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
 import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
@@ -192,11 +193,12 @@ function isStarting(moment: Moment, volume: SwarmVolume, backup: BackupSettings)
   if (volume.users.length === 0)
     return waitedMs < SETTLE_MS || listVolumeTasks(view, volume).some(isHolding)
   const settleMs = backup.stop || backup.command.length > 0 ? SETTLE_MS : SETTLE_SNAPSHOT_MS
+  const wantsSnapshot = needsSnapshots(backup) || needsSnapshotForDatabase(view, volume, backup)
   const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
   return (
     volume.claim !== undefined ||
     volume.isOpening ||
-    (needsSnapshots(backup) && needsConversion(volume) && volume.hindrance === '') ||
+    (wantsSnapshot && needsConversion(volume) && volume.hindrance === '') ||
     // A deployment that has just added the schedule may be about to replace the tasks.
     waitedMs < SECOND_MS ||
     tasks
@@ -229,6 +231,8 @@ export function planBackup(
   const plan = { kind: 'backup', nodeId, backup } as const
   const isUsed = listVolumeTasks(view, volume).some(isHolding)
   if (backup.stop) return { ...plan, stopsTasks: true, probes: true }
+  if (isUsed && !canSnapshot(volume) && needsSnapshotForDatabase(view, volume, backup))
+    return `volume ${name} holds the files of ${findDatabase(view, volume)}, which would be corrupt if they were read while it runs: use --stop, or turn on snapshots with 'tsswarm volume update ${name} --snapshots'`
   if (backup.command.length > 0 && isUsed)
     return findCommandTask(view, volume, backup) === undefined
       ? `no task that uses volume ${name} is running${backup.service && ` in service ${backup.service}`}, so the command cannot run`
@@ -237,5 +241,6 @@ export function planBackup(
     return { ...plan, backup: { ...backup, command: [] }, stopsTasks: false }
   // Nothing is stopped here, but no task may start while the files are read.
   if (!isUsed && volume.otherServiceIds.length === 0) return { ...plan, stopsTasks: true }
-  return `tasks write to volume ${name}, so its files would not be from one moment: use --stop, give a --command that writes a dump, or turn on snapshots with 'tsswarm volume update ${name} --snapshots'`
+  const dump = findDatabase(view, volume) === '' ? ' give a --command that writes a dump,' : ''
+  return `tasks write to volume ${name}, so its files would not be from one moment: use --stop,${dump} or turn on snapshots with 'tsswarm volume update ${name} --snapshots'`
 }

@@ -30,7 +30,7 @@ import type {
 import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
 import { MIB } from '../../lib/amount.ts'
 import { silentLog } from '../../lib/log.ts'
-import { emptyRestoreTerms } from '../../proto/gen/backups.ts'
+import { emptyRestoreTerms, emptyStackMarks } from '../../proto/gen/backups.ts'
 import { emptyBackupRetention } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { newLocalPrograms } from '../local-programs.ts'
@@ -316,6 +316,49 @@ describe('a folder', () => {
       'there is no space left for the restored files',
     )
   })
+})
+
+test('a set names its unchanged volume, stays whole, and is restored in place of a later part', async () => {
+  const access = to(newFolder())
+  const names = { first: 'db', second: 'files' }
+  const folders = { first: newFolder('echo 1 >rows'), second: newFolder('echo 1 >image') }
+  const partOf = (volumeId: 'first' | 'second', setId: string, earlierId = '') => ({
+    name: names[volumeId],
+    owner: { ...OWNER, volumeId },
+    folder: folders[volumeId],
+    method: 'snapshot' as const,
+    keep: { ...emptyBackupRetention, hourly: 1 },
+    care: 'none' as const,
+    partners: new Map(Object.entries(names).filter(([id]) => id !== volumeId)),
+    stack: {
+      ...emptyStackMarks,
+      setId,
+      revision: 7,
+      members: new Map(Object.entries({ first: '', second: earlierId })),
+    },
+  })
+  const first = await backUp(access, partOf('first', 'one'))
+  const { snapshot } = await backUp(access, partOf('second', 'one'))
+  const unchanged = requestFor(access, partOf('second', 'two'))
+  expect(await backups.findUnchanged(unchanged, options.signal)).toBe(snapshot)
+  sh(folders.first, 'echo 2 >rows')
+  await backUp(access, partOf('first', 'two', snapshot))
+  await backUp(access, partOf('second', 'two', snapshot))
+  sh(folders.first, 'echo 3 >rows')
+
+  const { facts } = await backUp(access, partOf('first', 'three'))
+
+  expect(facts?.expiredIds).toEqual([expect.stringContaining(first.snapshot)])
+  expect(await listIds(access, 'files')).toEqual([snapshot])
+  const stack = { partners: partOf('first', '').partners, codes: [], setId: '' }
+  const terms = { ...emptyRestoreTerms, owner: OWNER, isAutomatic: true, stack }
+  const folder = newFolder()
+  const restored = await backups.restore(
+    { access, name: 'db', snapshot: '', folder, terms },
+    options,
+  )
+  expect(sh(folder, 'cat rows')).toBe('2\n')
+  expect(restored.facts).toMatchObject({ newerWallMs: facts?.wallMs, stack: { revision: 7 } })
 })
 
 describe('hourly backups', () => {

@@ -1,5 +1,7 @@
 /** Finds out whether a repository would be lost together with this node. */
 import { stat, statfs } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 
@@ -16,9 +18,11 @@ const ON_DISK = {
   exfat: 0x2011bab0,
 }
 
-/** `ownFolder` is a folder in the node's state directory. */
+/** `ownFolder` is a folder in the node's state directory. A missing repository counts as its parent. */
 export async function readPlace(repository: string, ownFolder: string): Promise<RepositoryPlace> {
   if (findRepositoryKind(repository) !== 'folder') return 'remote'
+  if (!(await stat(repository).catch(ignoreMissing)))
+    return readPlace(dirname(repository), ownFolder)
   const [{ type }, { dev }, ...own] = await Promise.all([
     statfs(repository),
     stat(repository),

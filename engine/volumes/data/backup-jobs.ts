@@ -14,6 +14,7 @@ import { BLOCK_BYTES, type Contents } from '../../../rules/data/inodes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobProgress, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
+import { readPlace } from '../backup/place.ts'
 import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { readInodes, watchRoom } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
@@ -47,6 +48,7 @@ export class BackupJobs {
   }
 
   async probe(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
+    await this.#checkPlace(order)
     await this.#options.backups.probe({ ...order, access: getAccess(order) }, signal)
     return {}
   }
@@ -80,6 +82,7 @@ export class BackupJobs {
     const { stage, marks: stack, partners } = order.backupPart ?? emptyBackupPart
     const wishes = { keep, keepBackupIds, care, exclude, isRequested, isAwaited, expectsRepository }
     const request = { access: getAccess(order), name, owner, stack, partners, ...wishes }
+    await this.#checkPlace(order)
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
     const hasSnapshots = (live.subvolume ?? live.blockFile) !== undefined
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
@@ -152,6 +155,17 @@ export class BackupJobs {
         { ...options, signal },
       )
       .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))
+  }
+
+  async #checkPlace(order: VolumeOrder): Promise<void> {
+    if (!order.backupPart?.refusesOwnDisk) return
+    const { repository } = getAccess(order)
+    if ((await readPlace(repository, this.#options.store.folderOf(order.name))) !== 'own-disk')
+      return
+    throw refusal(
+      `${repository} is on the disk of the database itself, and would be lost with it: mount a folder of another machine there, or use the swarm's address for backups`,
+      'failed-precondition',
+    )
   }
 
   async #runCommand({ command, taskId }: VolumeOrder, signal: AbortSignal): Promise<void> {

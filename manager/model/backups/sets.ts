@@ -11,6 +11,7 @@ import { canSnapshot, listSet } from '../checkpoints/sets.ts'
 import { isHeldBack } from '../cluster-version.ts'
 import { findDueWallMs } from '../volumes/backups.ts'
 import { getPresentMarks } from './code.ts'
+import { refusesOwnDisk } from './databases.ts'
 
 const WITH_JOB: readonly BackupStage[] = ['sending', 'comparing']
 const WITHOUT_SNAPSHOT: readonly BackupStage[] = ['gathering', 'sent', 'complete']
@@ -65,11 +66,12 @@ export function namePartners(view: View, volume: SwarmVolume): ReadonlyMap<strin
   return new Map(listPartners(view, volume).map(({ id, name }) => [id, name]))
 }
 
-/** Returns what the order of the volume's backup says about its stack. */
+/** Returns what the order of the volume's backup says about its stack and its place. */
 export function toOrderedPart(view: View, volume: SwarmVolume): BackupPart {
   const { stage, marks = getPresentMarks(view, volume) } =
     volume.operation?.backupPart ?? emptyBackupPart
-  return { stage, marks, partners: namePartners(view, volume) }
+  const partners = namePartners(view, volume)
+  return { stage, marks, partners, refusesOwnDisk: refusesOwnDisk(view, volume) }
 }
 
 function findShareKey(volume: SwarmVolume, backup: BackupSettings | undefined): string | undefined {

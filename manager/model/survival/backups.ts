@@ -4,6 +4,7 @@ import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
+import { findDatabaseFlaw } from '../backups/databases.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
 import { hasBackupAddress } from '../production.ts'
 import { findLastingObstacle } from '../volumes/backup-checks.ts'
@@ -19,6 +20,7 @@ const PERIODS = new Map([
   [HOUR_MS, 'hourly'],
   [DAY_MS, 'daily'],
 ])
+const FLAWS = { live: 'may be corrupt', 'own-disk': 'on its own disk' } as const
 const RESUME = {
   Kind: 'backup',
   Message:
@@ -33,6 +35,8 @@ export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: O
     weakness === undefined && !hasOwnBackup(volume)
       ? `the first backup of volume ${volume.name}`
       : undefined
+  const flaw = reachMs === undefined ? undefined : findDatabaseFlaw(survey.view, volume)
+  if (flaw !== undefined) return { backups: { ms: -2, text: FLAWS[flaw] }, weakness }
   if (reachMs !== undefined && checkObstacle !== '') {
     const note = `The backups of volume ${volume.name} will be checked again: ${checkObstacle}`
     return {
@@ -98,6 +102,8 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (obstacle !== undefined) return found(`has backups that cannot be checked: ${obstacle}`, again)
   if (isOfOtherData) return found('has no backup of its present data', again)
   if (isBackupOverdue(volume, sight.wallMs)) return found('has an overdue backup', again)
+  if (findDatabaseFlaw(view, volume) === 'live')
+    return found('holds a database whose files change during its backups', `${update} --snapshots`)
   if (!hasOwnBackup(volume) || place !== 'own-disk') return undefined
   const isGiven = hasBackupAddress(view) && declared?.backup?.destination === undefined
   return found('has its backups on its own disk', isGiven ? SET_DESTINATION : elsewhere)

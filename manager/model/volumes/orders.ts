@@ -261,8 +261,10 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
       return { ...order, epoch, snapshot, sourceName, access, terms, checkpointVolumeId }
     case 'import':
       return { ...order, epoch, files: operation?.files }
-    case 'probe':
-      return { ...order, access, expectsRepository: expectsRepository(view, volume) }
+    case 'probe': {
+      const backupPart = toOrderedPart(view, volume)
+      return { ...order, access, backupPart, expectsRepository: expectsRepository(view, volume) }
+    }
     case 'prune':
     case 'check': {
       const destination = settings?.backup?.destination

@@ -15,6 +15,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getFirstBytes } from '../../../rules/data/growth.ts'
 import { needsSnapshots, wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { needsSnapshotForDatabase } from '../backups/databases.ts'
 import { withDefaultSchedule } from '../backups/hourly.ts'
 import { isHeldBack } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -55,7 +56,9 @@ export function deriveSettings(
   const neededBytes = stated.sizeBytes || Math.max(firstBytes, volume.usage?.capacityBytes ?? 0)
   const improves = production.isOn && !isWithheld(volume, 'form')
   const form = improves ? chooseForm(view, volume, neededBytes, backup !== undefined) : getForm(had)
-  const formed = { ...had, ...form }
+  const snapshots =
+    form.snapshots || (!wantsFileSystem({ ...had, ...form }) && guardsDump(view, volume, backup))
+  const formed = { ...had, ...form, snapshots }
   const derived = withSettings(volume, {
     ...formed,
     sizeBytes: wantsFileSystem(formed) ? stated.sizeBytes : 0,
@@ -77,6 +80,14 @@ export function deriveSettings(
 export function lacksMirror(volume: SwarmVolume): boolean {
   const isOpen = !choosesCopies(volume) && !isWithheld(volume, 'form')
   return volume.production !== undefined && !volume.settings?.mirrors && isOpen
+}
+
+/** Returns whether a database gets snapshots, because a command alone would not make its backups whole. */
+function guardsDump(view: View, volume: SwarmVolume, backup: BackupSettings | undefined): boolean {
+  if (!backup?.everyMs || isStated(volume, 'snapshots')) return false
+  if (!needsSnapshotForDatabase(view, volume, backup)) return false
+  const neededBytes = getFirstBytes(volume.usage?.usedBytes ?? 0)
+  return findBestForm(view, volume, neededBytes).snapshots
 }
 
 function withSettings(volume: SwarmVolume, settings: VolumeSettings): SwarmVolume {

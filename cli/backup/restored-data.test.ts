@@ -1,0 +1,36 @@
+/** Tests what a restore of the swarm says about the backups that it has brought back. */
+import { expect, test } from 'vitest'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import type { BackupFactsJson } from '../../rules/api/volume-status.ts'
+import { judgeRestoredData } from './restored-data.ts'
+
+const FACTS: BackupFactsJson = {
+  CreatedAt: '2030-01-01T10:00:00Z',
+  Method: 'snapshot',
+  Empty: false,
+  Origin: 'this-volume',
+  Set: 'first',
+  OneInstant: true,
+}
+
+function newVolume(Name: string, BackupFacts: BackupFactsJson) {
+  const Outcomes = [{ Kind: 'restore', Cause: 'lost-home', BackupFacts }] as const
+  return { Name, Labels: { [STACK_LABEL]: 'shop' }, Outcomes }
+}
+
+test.each<[Partial<BackupFactsJson>, string | undefined, string | undefined]>([
+  [{}, undefined, undefined],
+  [{ Misfit: 'it is old' }, undefined, 'volume db may not fit its services, because it is old'],
+  [{ ReturnedRevision: 3 }, 'stack shop went back to revision 3', undefined],
+  [{ Set: 'second' }, 'volumes db, files are not from one instant', undefined],
+  [{ OneInstant: false }, 'volumes db, files are not from one instant', undefined],
+  [{ NewerAt: '2030-01-01T11:00:00Z' }, 'volume db has a newer backup', undefined],
+  [{ NewerAt: '2030-01-02T10:00:00Z' }, undefined, 'volume db has a newer backup'],
+])('a backup with %j', (facts, note, failure) => {
+  const volumes = [newVolume('db', { ...FACTS, ...facts }), newVolume('files', FACTS)]
+
+  expect(judgeRestoredData(volumes)).toEqual({
+    notes: note ? [expect.stringContaining(note)] : [],
+    failures: failure ? [expect.stringContaining(failure)] : [],
+  })
+})
