@@ -1,14 +1,17 @@
-/** Tests snapshots of one moment, and a standby's own repeats, with real cgroups and btrfs. */
+/** Tests snapshots of one moment for standbys and backups, and a standby's own repeats, with real cgroups and btrfs. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { ContainerdClient } from '../../engine/containerd/client.ts'
+import type { Backups } from '../../engine/volumes/backup/backups.ts'
 import { Freezer, type FreezerOptions } from '../../engine/volumes/freezer.ts'
 import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
-import { emptyVolumeClaim } from '../../proto/gen/volumes.ts'
+import { type BackupStage, emptyBackupPart, emptyStackMarks } from '../../proto/gen/backups.ts'
+import { emptyBackupAccess, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
+import { order } from './checkpoint-steps.ts'
 import { runProgram, sh, VolumeNode } from './volume-nodes.ts'
 
 const V2 = { file: 'cgroup.freeze', on: '1', off: '0' }
@@ -37,8 +40,8 @@ function startContainer(cwd: string, script: string, kind = FREEZERS[0]): string
   return join(folder, kind.file)
 }
 
-async function newGroup() {
-  const a = await new VolumeNode('a').create(true, 'touch log')
+async function newGroup(backups: Partial<Backups> = {}) {
+  const a = await new VolumeNode('a', { backups }).create(true, 'touch log')
   await a.run({ ...WAL, kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsSnapshots: true })
   const b = new VolumeNode('b')
   b.source = a.data.serve('b')
@@ -76,13 +79,78 @@ async function newGroup() {
   }
 }
 
-test('the readers of one moment get one moment, however late and often they come', async () => {
-  const { a, copy, promote } = await newGroup()
+/** Starts a container that writes rising numbers into both volumes. The result returns the last one. */
+async function startCounter(a: VolumeNode): Promise<() => number> {
   const script = 'while :; do echo $((++n)) >> wal/_data/log; echo $n >> db/_data/log; done'
   const taskId = startContainer(join(a.directory, 'named'), script)
   a.users = [{ taskId, names: ['db', 'wal'], state: 'started' }]
   const count = () => Number(a.sh('tail -n1 log'))
   await expect.poll(count).toBeGreaterThan(0)
+  return count
+}
+
+describe('the backups of a set', () => {
+  const marks = { ...emptyStackMarks, setId: 'set' }
+  const backUp = (node: VolumeNode, volume: typeof DB, stage: BackupStage) => {
+    const backupPart = { ...emptyBackupPart, stage, marks }
+    return node.run({ ...volume, kind: 'backup', epoch: 1, access: emptyBackupAccess, backupPart })
+  }
+  /** The id of each backup is the last line of its file. */
+  const backups: Partial<Backups> = {
+    findUnchanged: async () => undefined,
+    backUp: async ({ folder }) => ({ snapshot: sh(folder, 'tail -n1 log'), bytes: 0 }),
+  }
+
+  test('read subvolumes as they were in one pause', async () => {
+    const { a } = await newGroup(backups)
+    a.data.setHomes(
+      BOTH.map(({ volumeId: id, name }) => ({ ...a.home, id, name, backupSetId: 'set' })),
+    )
+    const count = await startCounter(a)
+
+    const [one, other] = [await backUp(a, DB, 'comparing'), await backUp(a, WAL, 'comparing')]
+    const [db, wal] = [await backUp(a, DB, 'sending'), await backUp(a, WAL, 'sending')]
+
+    expect(one.facts?.stack?.pointId).toMatch(/./)
+    expect(other.facts?.stack?.pointId).toBe(one.facts?.stack?.pointId)
+    expect([0, 1]).toContain(Number(wal.snapshot) - Number(db.snapshot))
+    await expect.poll(count).toBeGreaterThan(Number(wal.snapshot))
+  })
+
+  test('read a block file as it was in the hold of a checkpoint, and leave no snapshot', async () => {
+    const a = new VolumeNode('a', { backups })
+    await a.run({ kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsBlockFile: true })
+    await a.open(1)
+    a.setHome({ backupSetId: 'set' })
+    a.sh('echo held >log')
+    const checkpointId = '000000001aaa'
+    for (const step of ['prepare', 'hold', 'save'] as const) await order(a, { step, checkpointId })
+    a.sh('echo later >>log; sync -f .')
+
+    expect((await backUp(a, DB, 'comparing')).facts?.stack?.pointId).toBe(checkpointId)
+    expect((await backUp(a, DB, 'sending')).snapshot).toBe('held')
+
+    await backUp(a, DB, 'comparing')
+    const countSnapshots = () => Number(sh(a.directory, 'find . -name snapshot -prune | wc -l'))
+    expect(countSnapshots()).toBe(1)
+    a.setHome({ backupSetId: '' })
+    await expect.poll(countSnapshots, { timeout: 30_000 }).toBe(0)
+  })
+
+  test("of a database are refused if their folder would be on the node's own disk", async () => {
+    const a = await new VolumeNode('a', { backups }).create(false)
+    const access = { ...emptyBackupAccess, repository: join(a.directory, 'not/there') }
+    const backupPart = { ...emptyBackupPart, refusesOwnDisk: true }
+
+    await expect(a.run({ kind: 'backup', epoch: 1, access, backupPart })).rejects.toThrow(
+      'is on the disk of the database itself',
+    )
+  })
+})
+
+test('the readers of one moment get one moment, however late and often they come', async () => {
+  const { a, copy, promote } = await newGroup()
+  const count = await startCounter(a)
 
   for (const volume of [DB, WAL, DB]) await copy(volume)
 

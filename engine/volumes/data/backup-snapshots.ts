@@ -16,6 +16,7 @@ import type { Freezer } from '../freezer.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { LiveCopies, LiveCopy } from './live-copies.ts'
 import type { Subvolume } from './pools.ts'
+import { whileRoomLasts } from './room.ts'
 import { deleteSnapshots, getSnapshotPath, prepareSnapshot } from './snapshots.ts'
 
 export type BackupSnapshotsOptions = {
@@ -154,10 +155,25 @@ export class BackupSnapshots {
     for (const member of members) this.#note(member, pointId)
   }
 
-  /** A block file's snapshot takes room on the node's disk for each block that the tasks overwrite. */
-  #note({ volumeId, live, setId }: Omit<SnapshotUse, 'keeps'>, pointId: string): Fixed {
-    const { blockFile } = live
-    const room = blockFile && watchRoom(blockFile.folder, refusal(FULL, 'resource-exhausted'))
+  /** A snapshot takes room for each block that the tasks overwrite, also while it waits for its turn. */
+  #watch({ volumeId, live, setId }: Omit<SnapshotUse, 'keeps'>): Fixed['room'] {
+    const { blockFile, subvolume } = live
+    if (blockFile) return watchRoom(blockFile.folder, refusal(FULL, 'resource-exhausted'))
+    // The job itself watches a subvolume whose snapshot does not outlast it.
+    if (!subvolume || setId === '') return undefined
+    const { pool } = subvolume
+    const [abort, over] = [new AbortController(), Promise.withResolvers<void>()]
+    const path = getSnapshotPath(pool, nameSnapshot(volumeId))
+    whileRoomLasts(this.#options.host, { pool, path }, (full) => {
+      full.addEventListener('abort', () => over.reject(full.reason))
+      return over.promise
+    }).catch((error: unknown) => abort.abort(error))
+    return { signal: abort.signal, [Symbol.dispose]: over.resolve }
+  }
+
+  #note(use: Omit<SnapshotUse, 'keeps'>, pointId: string): Fixed {
+    const { volumeId, live, setId } = use
+    const room = this.#watch(use)
     const fixed = { live, setId, pointId, room }
     this.#fixed.get(volumeId)?.room?.[Symbol.dispose]()
     this.#fixed.set(volumeId, fixed)
