@@ -7,7 +7,8 @@ import { formatMinute } from '../volume/phrases.ts'
 /** `notes` say what the user must still do. `failures` make the command fail. */
 export type Ending = { readonly notes: readonly string[]; readonly failures: readonly string[] }
 
-type Volume = Pick<VolumeStatus, 'Name' | 'Labels' | 'Outcomes'>
+type Outcome = Pick<VolumeStatus['Outcomes'][number], 'Kind' | 'Cause' | 'Error' | 'BackupFacts'>
+type Volume = Pick<VolumeStatus, 'Name' | 'Labels'> & { readonly Outcomes: readonly Outcome[] }
 
 export function judgeRestoredData(volumes: readonly Volume[]): Ending {
   const restored = volumes.flatMap(({ Name, Labels, Outcomes }) => {
