@@ -8,6 +8,7 @@
  * - `crowd`: how long a drain and a power cut stop one and twelve mirrored databases on a host
  * - `checkpoints`: how long a checkpoint of 10 GB delays writes and a deployment, and how long going back takes
  * - `history`: the throughput on a volume with a day's checkpoints, beside one without
+ * - `syncs`: the throughput on a volume with a mirror, beside the same one while its syncer is stopped
  * - `pgbench`: the throughput on a volume with a mirror or a standby, beside a plain volume
  *
  * The arguments choose among these cases. It needs root on Linux. Option: `--rounds N`.
@@ -23,7 +24,7 @@ import { formatTable, printFigures } from './report.ts'
 import { checkpoints, history } from './volumes/checkpoints.ts'
 import { crowd } from './volumes/crowd.ts'
 import { mirrors } from './volumes/mirrors.ts'
-import { pgbench } from './volumes/pgbench.ts'
+import { pgbench, syncs } from './volumes/pgbench.ts'
 import { resync } from './volumes/resync.ts'
 
 const CLUSTER = 53
@@ -44,6 +45,7 @@ const CASES: Readonly<Record<string, Case>> = {
   resync,
   crowd,
   pgbench,
+  syncs,
   checkpoints,
   history,
 }

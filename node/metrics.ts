@@ -349,7 +349,9 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
       'Upper bound of the time whose writes are lost if the home dies now',
       each((volume) => {
         const { Protection, lossMs = Infinity } = describeOutlook(view, volume, wallMs)
-        return ['exempt', 'unknown'].includes(Protection) ? undefined : Math.ceil(lossMs / 1_000)
+        // A home that keeps no bound has 0.
+        const isUnknown = ['exempt', 'unknown'].includes(Protection) || lossMs === 0
+        return isUnknown ? undefined : Math.ceil(lossMs / 1_000)
       }),
     ),
     gauge(

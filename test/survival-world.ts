@@ -60,7 +60,7 @@ export const SAFE: SwarmVolume = {
 export function host(number: number, part: Part<Node> = {}): Node {
   const id = `h${number}`
   const addr = `10.0.0.${number % 250}`
-  const tools = { rsync: true, btrfs: true, restic: true, mirrors: true }
+  const tools = { rsync: true, btrfs: true, restic: true, mirrors: true, syncsBlockFiles: true }
   const description = {
     version: CLUSTER_VERSION,
     imagePort: 2_377,

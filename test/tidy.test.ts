@@ -83,6 +83,8 @@ const SPAWN_ALLOWED = [
   'node/keeper/',
   // `unix-datagrams.ts` spawns from a separate thread, so it does not block the event loop.
   'engine/logs/drivers/unix-datagrams.ts',
+  // This file runs in the syncer, which is a process of its own.
+  'engine/volumes/blocks/volume-sync.ts',
   'cli/',
   'test/',
   'bench/',

@@ -1,7 +1,11 @@
-/** The case `pgbench` of `../volumes.ts`. The clients connect to the home of each database. */
+/** The cases `pgbench` and `syncs` of `../volumes.ts`. The clients connect to the home of each database. */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { netnsOf } from '../../deploy/quickstart/hosts.ts'
+import { findProcesses, kill } from '../../deploy/quickstart/processes.ts'
+import { defined } from '../../lib/assert.ts'
+import { readText } from '../../lib/io/read-text.ts'
+import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import type { Cluster } from '../../test/e2e/cluster.ts'
 import { Database, untilCopied } from '../../test/e2e/database.ts'
 import { ip } from '../../test/e2e/namespaces.ts'
@@ -43,6 +47,30 @@ export async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
   for (const clients of ['4', '16']) await compare(sides, clients, rounds)
 }
 
+export async function syncs(cluster: Cluster, rounds: number): Promise<void> {
+  const database = new Database(cluster, 'shop', 5432)
+  await database.deploy(KINDS['with a mirror'])
+  await database.run('pgbench', '--initialize', '--scale', '10')
+  await untilCopied(cluster, database.volume)
+  const { runDirectory } = openHostPaths((await database.home()).stateDirectory)
+  const isSyncer = (pid: number): boolean =>
+    readText(`/proc/${pid}/cmdline`).includes('sync-worker')
+  const syncer = defined(findProcesses([runDirectory]).find(isSyncer), 'the home has a syncer')
+  const newSide =
+    (signal: NodeJS.Signals): Side =>
+    async (clients) => {
+      // Neither side gets the other's dirty pages.
+      await database.query('checkpoint')
+      kill(syncer, signal)
+      return measure(database, clients).finally(() => kill(syncer, 'SIGCONT'))
+    }
+  const sides = new Map([
+    ['without syncs', newSide('SIGSTOP')],
+    ['with syncs', newSide('SIGCONT')],
+  ])
+  await compare(sides, '4', rounds)
+}
+
 /** The first side is the peer. */
 async function compare(
   sides: ReadonlyMap<string, Side>,
@@ -59,7 +87,7 @@ async function compare(
     for (const { side, samples } of figures) samples.push(await side(clients))
   const plain = figures[0]?.samples ?? []
   const ratios = figures.slice(1).map(({ name, samples }) => ({
-    name: `${name}, beside plain`,
+    name: `${name}, beside ${figures[0]?.name}`,
     unit: '×',
     samples: samples.map((each, round) => each / (plain[round] ?? Number.NaN)),
   }))

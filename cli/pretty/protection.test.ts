@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { judgeServices } from '../../manager/model/survival/survival.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
-import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
+import { emptyVolumeSupport, type VolumeSupport } from '../../proto/gen/objects.ts'
 import { emptyProduction, emptyProductionUpdate } from '../../proto/gen/production.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import {
@@ -61,6 +61,11 @@ const reserving = (gib: number) => ({
 })
 const asWorker = (number: number) => host(number, { member: undefined, spec: { role: 'worker' } })
 const withOthers = (part: Parameters<typeof host>[1]) => [host(1), host(2, part), host(3, part)]
+const withHome = (volumeSupport: Partial<VolumeSupport>) => [
+  host(1, { description: { volumeSupport } }),
+  host(2),
+  host(3),
+]
 
 const PINNED = { task: { placement: { constraints: ['node.hostname == h1'] } } }
 const STOP_FIRST = { update: { order: 'stop-first' } } as const
@@ -88,7 +93,7 @@ const NEW = {
 const REDIS = { ...SAFE, database: 'Redis' }
 
 const RESTARTS = 'yes, restarts elsewhere | nothing |  | '
-const MIRRORED = 'yes, mirror takes over | no synced write'
+const MIRRORED = 'yes, mirror takes over | up to 1s of unsynced writes'
 const BARE = 'no: one copy of its data | all data | none | '
 const UPDATE = 'service update'
 const ADD = 'machine add HOST'
@@ -231,6 +236,17 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     { volume: SAFE, spec: { task: { restart: { condition: 'none' } } } },
     MIRRORED,
   ],
+  [
+    'a mirror whose home keeps no bound',
+    { volume: SAFE, nodes: withHome({ syncsBlockFiles: false }) },
+    'yes, mirror takes over | unsynced writes',
+  ],
+  [
+    'a mirror behind a slow link',
+    { volume: SAFE, nodes: withHome({ lateSyncs: new Map([['data', 4_000]]) }) },
+    'yes, mirror takes over | up to 4s of unsynced writes',
+    '',
+  ],
   ['Redis', { volume: REDIS }, "yes, mirror takes over | Redis's unsaved writes"],
   [
     'Redis that syncs each write',
@@ -264,13 +280,13 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
   [
     'a mirror on a drained node',
     { volume: SAFE, nodes: [host(1), host(2, { spec: { availability: 'drain' } }), host(3)] },
-    'no: no automatic failover | no synced write',
+    'no: no automatic failover | up to 1s of unsynced writes',
     'node update --availability active h2',
   ],
   [
     'a mirror without a quorum',
     { volume: SAFE, nodes: ONE_MANAGER },
-    'no: no quorum left | no synced write',
+    'no: no quorum left | up to 1s of unsynced writes',
     'node promote h2 h3',
   ],
   [

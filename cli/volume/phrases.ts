@@ -12,6 +12,7 @@ import type {
 } from '../../rules/api/volume-status.ts'
 import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
+import { formatUnsynced } from '../../rules/data/unsynced.ts'
 import { describeMade, describeRestored } from './backup-phrases.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
@@ -89,7 +90,10 @@ export function describeSuccess(outcome: OutcomeJson): string {
   if (kind === 'import') return `was filled on ${to}`
   if (kind === 'adopt') return `switched to the copy on ${to}`
   if (kind === 'promote') {
-    if (outcome.UsesMirror) return `switched to its mirror on ${to}, and lost no synced write`
+    if (outcome.UsesMirror) {
+      const boundMs = outcome.LossText ? (outcome.Loss ?? 0) / MILLISECOND_NS : 0
+      return `switched to its mirror on ${to}, and lost ${formatUnsynced(boundMs)}`
+    }
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to an older copy on ${to}, and lost ${amount} of writes`
   }

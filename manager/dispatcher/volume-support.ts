@@ -5,6 +5,7 @@ import { VOLUME_NAME } from '../../rules/volume-options.ts'
 /** A node must fit into one log entry, also with the most volumes and the longest names. */
 const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
+const LATE_MAX = 200
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
 export function toStoredSupport(support: VolumeSupport): VolumeSupport {
@@ -17,7 +18,10 @@ export function toStoredSupport(support: VolumeSupport): VolumeSupport {
   )
   const copies = takeFitting(support.copies.filter(isPrintable))
   const isPartial = support.isPartial || copies.length < support.copies.length
-  return { ...support, volumes, copies, isPartial, filling }
+  const lateSyncs = new Map(
+    [...support.lateSyncs].filter(([name]) => VOLUME_NAME.test(name)).slice(0, LATE_MAX),
+  )
+  return { ...support, volumes, copies, isPartial, filling, lateSyncs }
 }
 
 function isPrintable({ name, volumeId, key }: NodeCopy): boolean {

@@ -71,7 +71,7 @@ const OPERATION = {
   StartedAt: time,
   Bytes: about(integer, 'copied so far'),
 }
-const UsesMirror = about(flag, 'whether the complete mirror takes over, so that nothing is lost')
+const UsesMirror = about(flag, 'whether the complete mirror takes over with each synced write')
 
 export type OperationJson = Infer<typeof OperationJson>
 const OperationJson = object(

@@ -62,7 +62,7 @@ test('Move it', async ({ task }) => {
   expect((await cluster.listContainers(cluster.host(2))).size).toBe(1)
   expect(await untilCopied(cluster, 'shop_data')).toBe('h3')
   expect(await run('volume', 'status', 'shop_data')).toMatch(
-    /If the home dies now: .*no synced write/,
+    /If the home dies now: .*at most \d+s of unsynced writes/,
   )
 })
 
@@ -96,7 +96,7 @@ test('When the home dies', async ({ task }) => {
   )
   await cluster.untilRunningElsewhere(cluster.host(1), 'shop_db', 1, id)
 
-  expect(await guide.follow(task.name)).toMatch(/^ milk$.*lost no synced write/ms)
+  expect(await guide.follow(task.name)).toMatch(/^ milk$.*lost at most \d+s of unsynced writes/ms)
 })
 
 test('a restore of the swarm from before the failover keeps the newer rows', async () => {

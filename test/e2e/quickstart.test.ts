@@ -65,7 +65,7 @@ test("a stack's volume gets a mirror and checkpoints", async () => {
   await untilCopied(cluster, 'shop_data')
   await expect
     .poll(() => run('volume status shop_data'), SLOW)
-    .toMatch(/If the home dies now: .*no synced write/)
+    .toMatch(/If the home dies now: .*at most \d+s of unsynced writes/)
   await run('stack checkpoint shop')
   expect(await run('stack timeline --no-backups shop')).toContain('on request')
 })

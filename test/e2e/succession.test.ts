@@ -148,7 +148,7 @@ beforeAll(async () => {
   for (const site of ['uploads', 'shared', 'orders', 'app'])
     await vi.waitFor(async () => expect(await visit(site)).toBe('200 1'), SLOW)
   for (const name of ['uploads', 'shared', 'orders']) {
-    const isMirrored = new RegExp(`"Name":"${name}"[^}]*no synced write`)
+    const isMirrored = new RegExp(`"Name":"${name}"[^}]*unsynced writes`)
     await vi.waitFor(async () => expect(await readTable()).toMatch(isMirrored), SLOW)
   }
 }, 400_000)

@@ -95,10 +95,10 @@ function Overview({ state, volume }) {
           { title: 'Ended', width: 12, show: ({ EndedAt }) => showAge(EndedAt) },
           {
             title: 'Details',
-            show: ({ Error: Err, Kind, LossText }) =>
+            show: ({ Error: Err, Kind, LossText, UsesMirror }) =>
               Err ||
               (Kind === 'promote' &&
-                `lost ${LossText ? `at most ${LossText}` : 'an unknown amount'} of writes`),
+                `lost ${LossText ? `at most ${LossText}` : 'an unknown amount'} of ${UsesMirror ? 'unsynced ' : ''}writes`),
           },
         ],
       })}

@@ -3,6 +3,7 @@
 import { isFormerSide } from '../../../manager/model/volumes/copies.ts'
 import type { KeptCopy, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
+import { formatUnsynced } from '../../../rules/data/unsynced.ts'
 
 export function describeOrigin(copy: KeptCopy): string {
   const { isNewer, isFound, isOfStandby, reason } = copy
@@ -14,8 +15,9 @@ export function describeOrigin(copy: KeptCopy): string {
 }
 
 /** Returns an empty string unless the outcome is that of a promotion that succeeded. */
-export function describeLoss({ kind, error, ageMs, isBound, usesMirror }: VolumeOutcome): string {
+export function describeLoss(outcome: VolumeOutcome): string {
+  const { kind, error, ageMs, isBound, usesMirror, unsyncedMs } = outcome
   if (kind !== 'promote' || error !== '') return ''
-  if (usesMirror) return 'no synced write'
+  if (usesMirror) return formatUnsynced(unsyncedMs)
   return `${isBound ? `at most ${formatLoss(ageMs)}` : 'an unknown amount'} of writes`
 }

@@ -9,19 +9,19 @@ import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.
 import { hasOwnBackup } from '../../../manager/model/volumes/backups.ts'
 import { isInDoubt, isRemoved } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
-import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { formatReach, getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { OutlookJson } from '../../../rules/api/volume-status.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
+import { formatUnsynced } from '../../../rules/data/unsynced.ts'
 
 export type ShownOutlook = OutlookJson & { readonly lossMs?: number | undefined }
 
 export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number): ShownOutlook {
   const outlook = getOutlook(view, volume, { now: view.timeMs, wallMs })
-  const { rescue, lossMs, reachMs, loss, reach } = outlook
+  const { rescue, lossMs, isMirrored, reachMs, loss, reach } = outlook
   const pointsMs = findReachMs(view, volume, wallMs)
   const GoingBack =
     pointsMs === undefined ? reach : `checkpoints from ${formatReach(pointsMs)} ago on; ${reach}`
@@ -45,18 +45,11 @@ export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number)
     hasOwnBackup(volume) && isEmpty && count === 0 && checkError === '' && place !== 'own-disk'
   const withStandby = reachMs === undefined && !isNew ? 'standby' : 'both'
   const alone = rescue === 'backup' || isNew ? 'backup' : 'none'
-  return {
-    Protection: rescue === 'none' || rescue === 'backup' ? alone : withStandby,
-    AtRisk:
-      lossMs === undefined
-        ? 'all data'
-        : lossMs === 0 && hasCompleteMirror(volume)
-          ? 'nothing'
-          : `at most ${formatLoss(lossMs)}`,
-    IfHomeDies: `you lose ${loss}`,
-    GoingBack,
-    lossMs,
-  }
+  const Protection = rescue === 'none' || rescue === 'backup' ? alone : withStandby
+  const known = { Protection, IfHomeDies: `you lose ${loss}`, GoingBack } as const
+  if (isMirrored && lossMs === 0) return { ...known, AtRisk: formatUnsynced(0), lossMs }
+  const AtRisk = lossMs === undefined ? 'all data' : `at most ${formatLoss(lossMs)}`
+  return { ...known, AtRisk, lossMs }
 }
 
 function findOtherAnswer(

@@ -273,7 +273,9 @@ function operationToJson(view: View, volume: SwarmVolume): OperationJson | undef
 }
 
 function outcomeToJson(view: View, outcome: VolumeOutcome): OutcomeJson {
-  const { kind, fromNodeId } = outcome
+  const { kind, fromNodeId, usesMirror, unsyncedMs } = outcome
+  const lossMs = usesMirror ? unsyncedMs : outcome.ageMs
+  const isBound = usesMirror ? unsyncedMs > 0 : outcome.isBound
   return {
     ID: outcome.id,
     Kind: kind,
@@ -288,12 +290,9 @@ function outcomeToJson(view: View, outcome: VolumeOutcome): OutcomeJson {
     UsesMirror: outcome.usesMirror || undefined,
     Backup: outcome.snapshot || undefined,
     BackupFacts: outcome.facts && backupFactsToJson(outcome.facts),
-    Loss: kind === 'promote' ? outcome.ageMs * MILLISECOND_NS : undefined,
-    IsBound: kind === 'promote' ? outcome.isBound : undefined,
-    LossText:
-      kind === 'promote' && outcome.isBound && !outcome.usesMirror
-        ? formatLoss(outcome.ageMs)
-        : undefined,
+    Loss: kind === 'promote' ? lossMs * MILLISECOND_NS : undefined,
+    IsBound: kind === 'promote' ? isBound : undefined,
+    LossText: kind === 'promote' && isBound ? formatLoss(lossMs) : undefined,
   }
 }
 

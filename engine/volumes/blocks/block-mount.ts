@@ -35,6 +35,7 @@ import {
   unmountLoop,
 } from './loop-mount.ts'
 import { fileNode, nbdExport, StorageDaemon, TOP, withTop } from './storage-daemon.ts'
+import { keepSynced, withoutSyncs } from './syncer.ts'
 
 export type MirrorPeer = MirrorAccess & { readonly linkId: string; readonly host: string }
 
@@ -115,6 +116,11 @@ export class BlockMount {
     return isFresh && (await this.findBack())?.linkId === linkId
   }
 
+  /** Like `keepSynced` of `syncer.ts`. No write waits in a file that is not mounted. */
+  async keepSynced(): Promise<number | undefined> {
+    return this.isMounted ? keepSynced(this.#host, this.#file) : 0
+  }
+
   /** Lets later catch-ups start from here. */
   async advancePoint(): Promise<void> {
     const { path } = (await this.findBack())?.daemon ?? {}
@@ -147,13 +153,13 @@ export class BlockMount {
     }
     rewrites.set(folder, counts)
     try {
-      await watch(this.#unmountWhenIdle(root))
+      await watch(withoutSyncs(this.#file, WAIT_MS, () => this.#unmountWhenIdle(root)))
       try {
         // Another mount namespace could keep the file system alive, and its writes with it.
         if (!(await this.#awaitRelease(device, WAIT_MS)))
           throw refusal('a process still has the volume mounted', 'unavailable')
         await work(this.#loop.fuse, watch)
-        await watch(mountLoop(this.#host, this.#loop))
+        await watch(this.#mountLoop())
       } catch (error) {
         await this.front.kill()
         throw error
@@ -182,7 +188,7 @@ export class BlockMount {
       ['export', await prepareExport(this.#loop, TOP)],
     ])
     if (twin !== '') await this.changes.begin(twin)
-    await mountLoop(this.#host, this.#loop)
+    await this.#mountLoop()
   }
 
   /** From now on, each write waits for this mirror, or for none. */
@@ -243,14 +249,14 @@ export class BlockMount {
 
   /** Unmounts in order, unless a mirror that has gone makes that wait. */
   async close(): Promise<void> {
-    if (this.isMounted) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
+    if (this.isMounted) await this.#unmountInOrder()
     await this.cut()
   }
 
   /** Like `close`. Returns whether the last request has ended, so that both sides are equal. */
   async release(): Promise<boolean> {
     const device = findLoopDevice(this.#loop)
-    if (device !== undefined) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
+    if (device !== undefined) await this.#unmountInOrder()
     const isClean =
       device !== undefined &&
       (await this.#awaitRelease(device, RELEASE_MS)) &&
@@ -265,8 +271,18 @@ export class BlockMount {
   async cut(): Promise<void> {
     await this.front.kill()
     for (const { daemon } of await this.#listBacks()) await daemon.kill()
-    await unmountLoop(this.#host, this.#loop)
+    await withoutSyncs(this.#file, RELEASE_MS, () => unmountLoop(this.#host, this.#loop))
     await unmountIfMounted(this.#host, join(this.#file.run, 'instant'))
+  }
+
+  async #mountLoop(): Promise<void> {
+    await mountLoop(this.#host, this.#loop)
+    await this.keepSynced()
+  }
+
+  async #unmountInOrder(): Promise<void> {
+    const work = (): Promise<void> => unmount(this.#host, this.#file.root)
+    await raceTimeout(withoutSyncs(this.#file, WAIT_MS / 2, work), WAIT_MS)
   }
 
   /** The device lets go of its file after its last user. Another mount may take the device at once. */

@@ -11,8 +11,16 @@ export function toDeviceFolder(device: number): string {
  * undefined if there is no such device.
  */
 export function readProgress(folder: string | undefined): string | undefined {
-  const fields = readText(`${folder}/stat`).trim().split(/\s+/)
-  const [reads, , , , writes, , , , waiting] = fields
+  const [reads, , , , writes, , , , waiting] = readFields(folder)
   if (waiting === undefined) return undefined
   return Number(waiting) > 0 ? `${reads} ${writes}` : ''
+}
+
+/** A flush does not change this number. */
+export function readWrittenSectors(folder: string): number {
+  return Number(readFields(folder)[6])
+}
+
+function readFields(folder: string | undefined): readonly string[] {
+  return readText(`${folder}/stat`).trim().split(/\s+/)
 }

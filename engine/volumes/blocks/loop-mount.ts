@@ -66,7 +66,7 @@ export async function unmount(host: Commands, point: string): Promise<void> {
 }
 
 /** Returns the folder of the mount's loop device in /sys, or undefined if nothing is mounted. */
-export function findLoopDevice({ root }: LoopMount): string | undefined {
+export function findLoopDevice({ root }: Pick<LoopMount, 'root'>): string | undefined {
   const [inner, outer] = [root, dirname(root)].map(
     (path) => statSync(path, { throwIfNoEntry: false })?.dev,
   )

@@ -35,6 +35,7 @@ import type { BlockFilesOptions } from '../blocks/block-files.ts'
 import { BlockFiles } from '../blocks/block-files.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
+import { SyncWatch } from '../blocks/sync-watch.ts'
 import type { HistoriesOptions } from '../checkpoints/histories.ts'
 import { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { measureDiskUse, readInodes, readSpace } from '../commands.ts'
@@ -77,6 +78,7 @@ export type NodeVolumeDataOptions = Omit<
   | 'inventory'
   | 'databases'
   | 'filling'
+  | 'syncs'
   | 'blocks'
   | 'links'
   | 'mirrors'
@@ -107,6 +109,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #inventory: Inventory
   readonly #databases: Databases
   readonly #filling: Filling
+  readonly #syncs: SyncWatch
   readonly #support: Support
   readonly #looks: Looks
   readonly #blocks: BlockFiles
@@ -150,7 +153,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#filling = filling
     this.#inventory = inventory
     this.#databases = databases
-    this.#support = new Support({ ...options, inventory, databases, filling })
+    this.#syncs = new SyncWatch({ ...options, onChange: reportChange })
+    this.#support = new Support({ ...options, inventory, databases, filling, syncs: this.#syncs })
     this.#looks = new Looks({ ...options, inventory })
     this.#options = options
     this.#copies = copies
@@ -232,6 +236,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#links.setHomes(homes)
     this.#filling.setHomes(homes)
     this.#backupJobs.snapshots.setHomes(homes)
+    this.#syncs.wake()
     this.#mirrors.setOrders(mirrors)
     for (const mirror of mirrors)
       for (const image of mirror.images) this.#images.provideLater(image, mirror)
@@ -398,6 +403,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#checkpoints.close()
     this.#databases.close()
     this.#filling.close()
+    this.#syncs.close()
     await this.#links.close()
   }
 

@@ -10,6 +10,7 @@ import { ANONYMOUS_LABEL, driverOf, VOLUME_NAME } from '../../../rules/volume-op
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
 import { countExpendable } from '../../runtime/expendable-files.ts'
 import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
+import type { SyncWatch } from '../blocks/sync-watch.ts'
 import { KNOWS_SYSTEM_CALLS } from '../checkpoints/remote-file.ts'
 import { type Commands, listEntries, readSpace } from '../commands.ts'
 import { findLocalFiles, findShownRecord } from '../volume-record.ts'
@@ -24,6 +25,7 @@ export type SupportOptions = {
   readonly inventory: Inventory
   readonly databases: Databases
   readonly filling: Pick<Filling, 'list'>
+  readonly syncs: Pick<SyncWatch, 'listLate'>
   readonly log: Log
   readonly engine?: Pick<DockerEngine, 'listVolumes'> | undefined
 }
@@ -51,7 +53,7 @@ export class Support {
   }
 
   async describe(): Promise<VolumeSupport> {
-    const { engine, databases, filling } = this.#options
+    const { engine, databases, filling, syncs } = this.#options
     const [rsync, restic, btrfs, isListed, own, ofEngine] = await Promise.all([
       isInstalled('rsync'),
       isInstalled('restic'),
@@ -90,6 +92,8 @@ export class Support {
       roomBytes: await this.#readRoom(),
       filling: filling.list(),
       checkpoints: KNOWS_SYSTEM_CALLS,
+      syncsBlockFiles: true,
+      lateSyncs: syncs.listLate(),
     }
   }
 

@@ -6,6 +6,7 @@ import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { nameOf } from '../../../proto/object-name.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
+import { formatUnsynced, UNSYNCED_MS } from '../../../rules/data/unsynced.ts'
 import { getIntervalMs, wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { isNodeReady } from '../node.ts'
@@ -40,6 +41,8 @@ import type { Survey } from './survey.ts'
 
 const GIB = 1_024 * MIB
 const VOLUME_STEPS = 100
+/** By default, the kernel keeps unsynced writes for this long. The number only ranks the losses. */
+const KERNEL_MS = 30_000
 /** A volume with more data than this needs more than the default size. */
 const SMALL_BYTES = 5 * GIB
 
@@ -74,14 +77,24 @@ export function judgeHome(
       weakness: weakness && { ...weakness, IsSerious },
     })),
     { loss: isLost ? lost : describeLoss(outlook) },
+    judgeSyncs(view, volume, outlook),
     judgePoints(survey, volume),
   ]
 }
 
-function describeLoss({ lossMs = 0 }: Outlook): NonNullable<Finding['loss']> {
-  return lossMs === 0
-    ? { level: 'nothing', text: 'no synced write' }
-    : { level: 'writes', text: `up to ${formatLoss(lossMs)} of writes`, ms: lossMs }
+function describeLoss({ lossMs = 0, isMirrored }: Outlook): NonNullable<Finding['loss']> {
+  if (isMirrored && lossMs === 0) return { level: 'writes', text: formatUnsynced(0), ms: KERNEL_MS }
+  const text = `up to ${formatLoss(lossMs)} of ${isMirrored ? 'unsynced ' : ''}writes`
+  return { level: 'writes', text, ms: lossMs }
+}
+
+function judgeSyncs(view: View, volume: SwarmVolume, { lossMs = 0, isMirrored }: Outlook): Finding {
+  if (!isMirrored || lossMs <= UNSYNCED_MS) return {}
+  const [home, mirror] = [volume.nodeId, volume.mirror?.nodeId ?? ''].map((id) =>
+    nameOfNodeId(view, id),
+  )
+  const Message = `unsynced writes to volume ${volume.name} have lately needed up to ${formatLoss(lossMs)} to reach its mirror, instead of ${formatLoss(UNSYNCED_MS)}: check the load on the disks of ${home} and ${mirror}, and on the link between them`
+  return { weakness: { Kind: 'volume', Message, Command: '' } }
 }
 
 /** Returns whether the volume has one copy because a user wants that, or had that before an upgrade. */

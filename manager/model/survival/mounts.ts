@@ -227,7 +227,7 @@ function judgeRedis(service: Service, { name, database }: SwarmVolume): readonly
   const text = isLogged ? "Redis's unsynced writes" : "Redis's unsaved writes"
   return [
     {
-      loss: { level: 'writes', text, ms: isLogged ? 1_000 : 3_600_000 },
+      loss: { level: 'writes', text, ms: isLogged ? 2_000 : 3_600_000 },
       note: `Redis syncs each write only with "--appendonly yes --appendfsync always". By default it saves at least once an hour.`,
     },
   ]

@@ -1,8 +1,9 @@
-/** Computes an upper bound of what a switch to a standby loses (docs/standbys.md). */
+/** Computes an upper bound of what a switch to a standby or a mirror loses (docs/standbys.md). */
 
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { Standby, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getKillAfterMs } from '../../../rules/data/fence.ts'
+import { UNSYNCED_MS } from '../../../rules/data/unsynced.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
@@ -100,4 +101,10 @@ export function listUnended(view: View, volumes: readonly SwarmVolume[]): readon
 /** Returns whether nothing ends this task's writes to a volume's home while its node is cut off. */
 export function mayWriteOn(view: View, task: Task): boolean {
   return !isFenced(task) && listTaskVolumes(view, task).some(({ nodeId }) => nodeId === task.nodeId)
+}
+
+/** Returns the home's last bound on the unsynced writes that a complete mirror lacks, or 0 if it keeps none. */
+export function getUnsyncedMs(view: View, { name, nodeId }: SwarmVolume): number {
+  const support = view.nodes.get(nodeId)?.description?.volumeSupport
+  return support?.syncsBlockFiles ? (support.lateSyncs.get(name) ?? UNSYNCED_MS) : 0
 }

@@ -7,12 +7,13 @@ import {
   type SwarmVolume,
 } from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
+import { formatUnsynced, UNSYNCED_MS } from '../../../rules/data/unsynced.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
 import { hasOwnBackup } from './backups.ts'
 import { isInDoubt } from './copies.ts'
 import { isNodeLost, isNodeUp, nameOfNodeId } from './homes.ts'
-import { isWritingBound } from './loss.ts'
+import { getUnsyncedMs, isWritingBound } from './loss.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
 import { forecastLossMs, getStandby, keepsQuorumWithout, planFailover } from './promotion.ts'
 
@@ -21,6 +22,8 @@ export type Outlook = {
   readonly rescue: 'failover' | 'standby' | 'backup' | 'none'
   /** The writes of at most this long a time are lost. Undefined if all data is lost. */
   readonly lossMs: number | undefined
+  /** Whether a complete mirror has each synced write. A `lossMs` of 0 then means that the others have no bound. */
+  readonly isMirrored?: boolean
   /** The age of the oldest known backup. */
   readonly reachMs: number | undefined
   readonly loss: string
@@ -37,23 +40,19 @@ function describeLoss(
   view: View,
   volume: SwarmVolume,
   at: Stamp,
-): Pick<Outlook, 'rescue' | 'lossMs' | 'loss'> {
+): Pick<Outlook, 'rescue' | 'lossMs' | 'isMirrored' | 'loss'> {
   if (isInDoubt(volume)) return { rescue: 'none', lossMs: undefined, loss: 'an unknown amount' }
   const mirrorId = volume.mirror?.nodeId ?? ''
   if (hasCompleteMirror(volume) && !isNodeLost(view, mirrorId)) {
     const plan = planFailover(view, volume, at)
     const node = nameOfNodeId(view, mirrorId)
-    return typeof plan === 'string'
-      ? {
-          rescue: 'standby',
-          lossMs: 0,
-          loss: `no synced write, but ${node} does not take over, because ${plan}`,
-        }
-      : {
-          rescue: 'failover',
-          lossMs: 0,
-          loss: `no synced write; ${node} takes over${volume.users.length === 0 ? ' once a service uses it' : ''}`,
-        }
+    const lossMs = getUnsyncedMs(view, volume)
+    const lost = formatUnsynced(lossMs) + explainBound(lossMs, nameOfNodeId(view, volume.nodeId))
+    const isHeld = typeof plan === 'string'
+    const how = isHeld
+      ? `, but ${node} does not take over, because ${plan}`
+      : `; ${node} takes over${volume.users.length === 0 ? ' once a service uses it' : ''}`
+    return { rescue: isHeld ? 'standby' : 'failover', lossMs, isMirrored: true, loss: lost + how }
   }
   const automatic = findAutomatic(view, volume, at)
   const [newest] = volume.standbys
@@ -85,6 +84,11 @@ function describeLoss(
   ]
   const loss = `at most ${formatLoss(lossMs)} of writes; you must restore the backup${caveats.join('')}`
   return { rescue: 'backup', lossMs, loss }
+}
+
+function explainBound(boundMs: number, home: string): string {
+  if (boundMs === 0) return ` (until you upgrade ${home})`
+  return boundMs > UNSYNCED_MS ? ' (a disk or the link is too slow for the usual 1s)' : ''
 }
 
 function findFlaw({ checkError, place, isOfOtherData }: BackupStatus): string | undefined {

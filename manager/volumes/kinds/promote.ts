@@ -1,6 +1,6 @@
 /** A promotion makes the new copy from a standby's snapshot, and states how much is lost. */
 import { isNodeUp } from '../../model/volumes/homes.ts'
-import { getLossMs, isWritingBound } from '../../model/volumes/loss.ts'
+import { getLossMs, getUnsyncedMs, isWritingBound } from '../../model/volumes/loss.ts'
 import { getStandby } from '../../model/volumes/promotion.ts'
 import { type Kind, withOtherData, withoutRemains } from './kind.ts'
 
@@ -24,6 +24,7 @@ export const PROMOTE: Kind = {
         cause === 'request' && error === ''
           ? Math.max(ageMs, getLossMs(view, member, standby, moment))
           : ageMs,
+      unsyncedMs: usesMirror ? getUnsyncedMs(view, member) : 0,
       // A task without a fence may write on at a home that is only cut off.
       isBound: usesMirror || isNodeUp(view, member.nodeId) || isWritingBound(view, member, standby),
     }
