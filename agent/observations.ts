@@ -1,6 +1,6 @@
 /**
  * Decides when to look at the running tasks, and turns what was seen into their `Activity`. From that,
- * the managers tell a successor where to listen.
+ * the managers tell a successor where to listen, and find a program that does not answer.
  *
  * A program changes most soon after its start, so the looks become rarer with its age.
  */
@@ -12,6 +12,7 @@ import { isTerminal } from '../proto/task-state.ts'
 import { LISTENING_PORTS_MAX } from '../rules/node-reports.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import type { TaskRecord } from './task.ts'
+import { UnansweredPorts } from './unanswered-ports.ts'
 
 /** The first look comes early enough for the report that the task runs. */
 const FIRST_MS = 300
@@ -28,6 +29,7 @@ const WRITES = 'it writes to a volume'
 
 type Watched = {
   readonly sinceMs: number
+  readonly unanswered: UnansweredPorts
   dueMs: number
   endedMs: number
   isUnderWay: boolean
@@ -66,13 +68,25 @@ export class Observations {
     return isDue ? begin(watched, record) : undefined
   }
 
+  /** Returns the record with what was seen. */
+  note(record: TaskRecord, seen: Observation, nowMs: number): TaskRecord {
+    if (isTerminal(record.status.state)) return record
+    return withObservation(
+      record,
+      seen,
+      this.#get(record, nowMs).unanswered.list(record, seen, nowMs),
+    )
+  }
+
   /** Ends a look. `record` already has what was seen, and is undefined if the task is gone. */
   end(taskId: string, record: TaskRecord | undefined, nowMs: number): void {
     const watched = this.#watched.get(taskId)
     if (watched === undefined) return
-    const { minMs, ofAge } = record?.status.activity ? LISTENING_PAUSE : SILENT_PAUSE
+    const { minMs, ofAge } = record?.status.activity?.listeningPorts.length
+      ? LISTENING_PAUSE
+      : SILENT_PAUSE
     const pauseMs = Math.min(Math.max(minMs, (nowMs - watched.sinceMs) * ofAge), PAUSE_MAX_MS)
-    watched.dueMs = nowMs + pauseMs
+    watched.dueMs = nowMs + watched.unanswered.limitPause(pauseMs)
     watched.endedMs = nowMs
     watched.isUnderWay = false
     this.#nextRoundMs = Math.min(this.#nextRoundMs, Math.max(watched.dueMs, nowMs + ROUND_MS))
@@ -83,24 +97,34 @@ export class Observations {
     if (known !== undefined) return known
     const dueMs = nowMs + FIRST_MS
     const endedMs = Number.NEGATIVE_INFINITY
-    const watched = { sinceMs: nowMs, dueMs, endedMs, isUnderWay: false }
+    const watched = {
+      sinceMs: nowMs,
+      unanswered: new UnansweredPorts(),
+      dueMs,
+      endedMs,
+      isUnderWay: false,
+    }
     this.#watched.set(task.id, watched)
     this.#nextRoundMs = Math.min(this.#nextRoundMs, dueMs)
     return watched
   }
 }
 
-/** Returns the record with what was seen. Each change is a write to the Raft log, so few are made. */
-export function withObservation(record: TaskRecord, seen: Observation): TaskRecord {
+/** Each change is a write to the Raft log, so few are made. */
+function withObservation(
+  record: TaskRecord,
+  seen: Observation,
+  unansweredPorts: readonly number[],
+): TaskRecord {
   const { status } = record
-  if (isTerminal(status.state)) return record
   const before = status.activity ?? emptyActivity
   const { ports = [] } = seen
   // A program closes its ports when it stops, and its successor must still open them.
   const listeningPorts =
     ports.length > 0 ? ports.slice(0, LISTENING_PORTS_MAX) : before.listeningPorts
   const writes = listVolumeMounts(record.task).some(({ isWritable }) => isWritable)
-  const activity = { listeningPorts, volumeUse: writes && listeningPorts.length > 0 ? WRITES : '' }
+  const volumeUse = writes && listeningPorts.length > 0 ? WRITES : ''
+  const activity = { listeningPorts, volumeUse, unansweredPorts }
   return isEqual(activity, before) ? record : { ...record, status: { ...status, activity } }
 }
 

@@ -182,6 +182,26 @@ test('a port that opens late is reported and kept, and an old task is rarely loo
   expect([scene.looks, scene.status?.activity?.listeningPorts]).toEqual([2, [3_000]])
 })
 
+test('a closed published port is reported, but not that of a slow starter or during a reload', () => {
+  const ports = [{ ...emptyPortConfig, targetPort: 5_672, publishedPort: 5_672 }]
+  const scene = new Scene({ ...PLAIN, endpoint: { ...emptyEndpointSpec, ports } })
+  const listAfter = (ms: number, ...open: readonly number[]): readonly number[] => {
+    scene.listen(...open)
+    scene.readAfter(ms)
+    return scene.status?.activity?.unansweredPorts ?? []
+  }
+  const untilLook = (...open: readonly number[]): readonly number[] => {
+    for (const before = scene.looks; scene.looks === before;) listAfter(50, ...open)
+    return listAfter(0)
+  }
+
+  expect(listAfter(299_000, 4_369)).toEqual([])
+  expect(listAfter(32_000, 4_369)).toEqual([5_672])
+  expect(listAfter(31_000, 5_672)).toEqual([])
+  expect([untilLook(), untilLook(5_672)]).toEqual([[], []])
+  expect([untilLook(), untilLook()]).toEqual([[], [5_672]])
+})
+
 test('a leader of the previous release gets no second writer, and learns why', () => {
   const mounts = [{ ...emptyMount, type: 'volume' as const, source: 'data', target: '/data' }]
   const old = { ...PLAIN, spec: { ...emptyTaskSpec, container: { ...emptyContainerSpec, mounts } } }

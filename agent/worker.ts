@@ -39,7 +39,7 @@ import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
-import { Observations, withObservation } from './observations.ts'
+import { Observations } from './observations.ts'
 import { judgeSettling, newSettling, observePorts, type Settling } from './settling.ts'
 import {
   adopt,
@@ -399,7 +399,7 @@ export class Worker {
     const entry = this.#entries.get(taskId)
     if (entry !== undefined && seen !== undefined) {
       if (entry.settling !== undefined) entry.settling = observePorts(entry.settling, seen, nowMs)
-      const record = withObservation(entry.record, seen)
+      const record = this.#observations.note(entry.record, seen, nowMs)
       if (record !== entry.record) this.#update(entry, record)
     }
     this.#observations.end(taskId, entry?.record, nowMs)

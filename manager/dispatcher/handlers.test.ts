@@ -375,7 +375,11 @@ test('a task’s activity is stored during an upgrade too, without control chara
     nodes: [node({ id: 'n1' })],
     tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'starting' } })],
   }).view()
-  const activity = { listeningPorts: [80, 70_000], volumeUse: '/data/\n.db is a database' }
+  const activity = {
+    listeningPorts: [80, 70_000],
+    volumeUse: '/data/\n.db is a database',
+    unansweredPorts: [81, 0],
+  }
   const status = { ...emptyTaskStatus, state: 'running' as const, activity }
   const report = {
     nodeId: 'n1',
@@ -384,7 +388,11 @@ test('a task’s activity is stored during an upgrade too, without control chara
     volumeReports: [],
   }
 
-  const stored = { listeningPorts: [80], volumeUse: '/data/?.db is a database' }
+  const stored = {
+    listeningPorts: [80],
+    volumeUse: '/data/?.db is a database',
+    unansweredPorts: [81],
+  }
   expect(handleStatusReport(view, report, CONTEXT).changes).toMatchObject([
     { object: { status: { activity: stored } } },
   ])

@@ -293,9 +293,11 @@ function toStoredStatus(reported: TaskStatus): TaskStatus {
 
 /** A container chooses the names of its files, and users see them in their terminals. */
 function toStoredActivity(activity: Activity): Activity {
-  const ports = activity.listeningPorts.filter((port) => port > 0 && port <= PORT_MAX)
+  const limit = (ports: readonly number[]): readonly number[] =>
+    ports.filter((port) => port > 0 && port <= PORT_MAX).slice(0, LISTENING_PORTS_MAX)
   const volumeUse = activity.volumeUse.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
-  return { listeningPorts: ports.slice(0, LISTENING_PORTS_MAX), volumeUse }
+  const unansweredPorts = limit(activity.unansweredPorts)
+  return { listeningPorts: limit(activity.listeningPorts), volumeUse, unansweredPorts }
 }
 
 function shortenReason(port: ClosedPort): ClosedPort {

@@ -26,6 +26,7 @@ import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
 import { findPreviewProblems, findVariableProblems } from './stack-settings.ts'
+import { findUnansweredProblems } from './unanswered.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
@@ -39,6 +40,7 @@ const SOURCES: readonly FindProblems[] = [
   findPortProblems,
   findMirrorPortProblems,
   findServiceProblems,
+  findUnansweredProblems,
   findDeploymentProblems,
   findVariableProblems,
   findPreviewProblems,

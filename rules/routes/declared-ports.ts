@@ -1,5 +1,6 @@
 /** Finds the ports on which a task is meant to listen. Managers and agents compare them between tasks. */
 import type { Task } from '../../proto/gen/objects.ts'
+import type { PortConfig } from '../../proto/gen/types.ts'
 import { listOwnRoutes } from './exposed-port.ts'
 
 /** A task has at most this many declared ports, of which those of its routes come first. */
@@ -20,11 +21,16 @@ export function listRoutePorts({ serviceAnnotations, status }: Task): readonly n
 
 /** Returns the TCP ports that the task's routes, its published ports and its image name. */
 export function listDeclaredPorts(task: Task): readonly number[] {
-  const published = (task.endpoint?.ports ?? []).filter(({ protocol }) => protocol === 'tcp')
   const ports = new Set([
     ...listRoutePorts(task),
     ...(task.status?.container?.exposedPorts ?? []),
-    ...published.map(({ targetPort }) => targetPort),
+    ...listPublishedTargets(task.endpoint?.ports ?? []),
   ])
   return [...ports].slice(0, DECLARED_PORTS_MAX)
+}
+
+/** Returns the TCP ports of a task to which these published ports lead. */
+export function listPublishedTargets(ports: readonly PortConfig[]): readonly number[] {
+  const ofTcp = ports.filter(({ protocol }) => protocol === 'tcp')
+  return [...new Set(ofTcp.map(({ targetPort }) => targetPort))]
 }

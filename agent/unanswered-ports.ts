@@ -1,0 +1,39 @@
+/**
+ * Finds the published TCP ports on which a running task does not listen, although it has had the time.
+ * `observations.ts` reports them, and `manager/problems/unanswered.ts` makes them a problem.
+ */
+import type { Observation } from '../engine/runtime/observation.ts'
+import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
+import { listPublishedTargets } from '../rules/routes/declared-ports.ts'
+import type { TaskRecord } from './task.ts'
+
+/** A program gets this long to open a port for the first time. */
+const START_MS = 5 * MINUTE_MS
+/** A program may close a port for this long, as in a reload. A closed port is looked at this often. */
+const GAP_MS = 30 * SECOND_MS
+
+export class UnansweredPorts {
+  /** The time from which each closed port counts. */
+  #dueMs: ReadonlyMap<number, number> = new Map()
+  readonly #wereOpen = new Set<number>()
+
+  list({ task, status }: TaskRecord, { ports }: Observation, nowMs: number): readonly number[] {
+    const reported = status.activity?.unansweredPorts ?? []
+    if (ports === undefined) return reported
+    const published = listPublishedTargets(task.endpoint?.ports ?? [])
+    for (const port of published) if (ports.includes(port)) this.#wereOpen.add(port)
+    const closed = published.filter((port) => !ports.includes(port))
+    const findDueMs = (port: number): number =>
+      this.#dueMs.get(port) ?? nowMs + (this.#wereOpen.has(port) ? GAP_MS : START_MS)
+    this.#dueMs = new Map(closed.map((port) => [port, findDueMs(port)]))
+    // A health check decides for itself how long a start may take.
+    if (status.state !== 'running') return []
+    // A daemon that has restarted knows only what it has reported.
+    return closed.filter((port) => nowMs >= findDueMs(port) || reported.includes(port))
+  }
+
+  /** Shortens the pause before the next look while a port is closed. */
+  limitPause(pauseMs: number): number {
+    return this.#dueMs.size === 0 ? pauseMs : Math.min(pauseMs, GAP_MS)
+  }
+}
