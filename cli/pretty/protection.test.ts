@@ -62,7 +62,9 @@ const reserving = (gib: number) => ({
 const asWorker = (number: number) => host(number, { member: undefined, spec: { role: 'worker' } })
 const withOthers = (part: Parameters<typeof host>[1]) => [host(1), host(2, part), host(3, part)]
 const withHome = (volumeSupport: Partial<VolumeSupport>) => [
-  host(1, { description: { volumeSupport } }),
+  host(1, {
+    description: { volumeSupport: { ...emptyVolumeSupport, mirrors: true, ...volumeSupport } },
+  }),
   host(2),
   host(3),
 ]
@@ -243,7 +245,10 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
   ],
   [
     'a mirror behind a slow link',
-    { volume: SAFE, nodes: withHome({ lateSyncs: new Map([['data', 4_000]]) }) },
+    {
+      volume: SAFE,
+      nodes: withHome({ syncsBlockFiles: true, lateSyncs: new Map([['data', 4_000]]) }),
+    },
     'yes, mirror takes over | up to 4s of unsynced writes',
     '',
   ],

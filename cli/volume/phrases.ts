@@ -12,7 +12,7 @@ import type {
 } from '../../rules/api/volume-status.ts'
 import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
-import { formatUnsynced } from '../../rules/data/unsynced.ts'
+import { formatFailoverLoss } from '../../rules/data/unsynced.ts'
 import { describeMade, describeRestored } from './backup-phrases.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
@@ -92,7 +92,7 @@ export function describeSuccess(outcome: OutcomeJson): string {
   if (kind === 'promote') {
     if (outcome.UsesMirror) {
       const boundMs = outcome.LossText ? (outcome.Loss ?? 0) / MILLISECOND_NS : 0
-      return `switched to its mirror on ${to}, and lost ${formatUnsynced(boundMs)}`
+      return `switched to its mirror on ${to}, and lost ${formatFailoverLoss(boundMs)}`
     }
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to an older copy on ${to}, and lost ${amount} of writes`

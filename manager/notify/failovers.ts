@@ -6,7 +6,7 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyReport, type ReportUpdate } from '../../proto/gen/notify.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
-import { formatUnsynced } from '../../rules/data/unsynced.ts'
+import { formatFailoverLoss } from '../../rules/data/unsynced.ts'
 import { nameOfNodeId } from '../model/volumes/homes.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
@@ -68,12 +68,12 @@ function describe(view: View, { name, labels }: SwarmVolume, outcome: VolumeOutc
   const lost = outcome.isBound
     ? `at most ${formatLoss(outcome.ageMs)} of writes`
     : 'its latest writes'
-  const loss = outcome.usesMirror ? formatUnsynced(outcome.unsyncedMs) : lost
+  const loss = outcome.usesMirror ? formatFailoverLoss(outcome.unsyncedMs) : lost
   const title = `volume ${name} ${isFailover ? 'failed over' : 'was switched'} to ${to}, and lost ${loss}`
   const text = joinLines([
     `Cause: ${isFailover ? `its home ${from} was lost` : 'its standby was promoted'}`,
     outcome.usesMirror
-      ? `Loss: ${loss}, and no synced write, because its mirror was complete.`
+      ? `Loss: ${loss}. Its mirror was complete, so it lost no synced write.`
       : `Loss: ${loss}. They may still be on the disk of ${from}.`,
     `Details: tsswarm volume status ${name}`,
   ])

@@ -18,3 +18,9 @@ export function toUnsyncedBound(waitedMs: number): number {
 export function formatUnsynced(boundMs: number): string {
   return boundMs === 0 ? 'unsynced writes' : `at most ${formatLoss(boundMs)} of unsynced writes`
 }
+
+/** Says what a failover has lost. A home that only has no network goes on taking unsynced writes. */
+export function formatFailoverLoss(boundMs: number): string {
+  const later = boundMs === 0 ? '' : ', and any that its home took while it was cut off'
+  return formatUnsynced(boundMs) + later
+}

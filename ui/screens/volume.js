@@ -98,7 +98,7 @@ function Overview({ state, volume }) {
             show: ({ Error: Err, Kind, LossText, UsesMirror }) =>
               Err ||
               (Kind === 'promote' &&
-                `lost ${LossText ? `at most ${LossText}` : 'an unknown amount'} of ${UsesMirror ? 'unsynced ' : ''}writes`),
+                `lost ${LossText ? `at most ${LossText}` : 'an unknown amount'} of ${UsesMirror ? 'unsynced writes, and any that its home took while it was cut off' : 'writes'}`),
           },
         ],
       })}

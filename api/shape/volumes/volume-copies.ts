@@ -3,7 +3,7 @@
 import { isFormerSide } from '../../../manager/model/volumes/copies.ts'
 import type { KeptCopy, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
-import { formatUnsynced } from '../../../rules/data/unsynced.ts'
+import { formatFailoverLoss } from '../../../rules/data/unsynced.ts'
 
 export function describeOrigin(copy: KeptCopy): string {
   const { isNewer, isFound, isOfStandby, reason } = copy
@@ -18,6 +18,6 @@ export function describeOrigin(copy: KeptCopy): string {
 export function describeLoss(outcome: VolumeOutcome): string {
   const { kind, error, ageMs, isBound, usesMirror, unsyncedMs } = outcome
   if (kind !== 'promote' || error !== '') return ''
-  if (usesMirror) return formatUnsynced(unsyncedMs)
+  if (usesMirror) return formatFailoverLoss(unsyncedMs)
   return `${isBound ? `at most ${formatLoss(ageMs)}` : 'an unknown amount'} of writes`
 }

@@ -37,5 +37,7 @@ test.each([
     IfHomeDies: expect.stringContaining(`you lose ${loss}${why}`),
   })
   swarm.turn('n1', 'down')
-  expect(swarm.volume().outcomes.map(describeLoss)).toContain(loss)
+  expect(swarm.volume().outcomes.map(describeLoss)).toContainEqual(
+    expect.stringMatching(`^${loss}`),
+  )
 })
