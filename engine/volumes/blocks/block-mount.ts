@@ -28,6 +28,7 @@ import { readErrorWallMs, readFileSystemBytes } from './file-system-check.ts'
 import type { LoopMount } from './loop-mount.ts'
 import {
   findLoopDevice,
+  findPace,
   mountLoop,
   prepareExport,
   unmount,
@@ -276,8 +277,13 @@ export class BlockMount {
   }
 
   async #mountLoop(): Promise<void> {
-    await mountLoop(this.#host, this.#loop)
+    await mountLoop(this.#host, this.#loop, await this.#findPace())
     await this.keepSynced()
+  }
+
+  async #findPace(): ReturnType<typeof findPace> {
+    using monitor = await this.front.connect()
+    return await findPace(monitor)
   }
 
   async #unmountInOrder(): Promise<void> {

@@ -9,7 +9,7 @@ import { eraseFolder, listEntries } from '../commands.ts'
 import type { BlockFile } from './block-file.ts'
 import { DATA } from './block-file.ts'
 import type { LoopMount } from './loop-mount.ts'
-import { mountLoop, prepareExport, unmountLoop } from './loop-mount.ts'
+import { findPace, mountLoop, prepareExport, unmountLoop } from './loop-mount.ts'
 import { scratchNode } from './monitor.ts'
 import { MIDDLE, provideMiddle, putUnder, type StorageDaemon, TOP } from './storage-daemon.ts'
 
@@ -70,7 +70,7 @@ export async function showBlockSnapshot(
     size,
   })
   await monitor.call('block-export-add', await prepareExport(loop, 'view'))
-  await mountLoop(host, loop)
+  await mountLoop(host, loop, await findPace(monitor))
   return join(loop.root, DATA)
 }
 
