@@ -63,7 +63,9 @@ const asWorker = (number: number) => host(number, { member: undefined, spec: { r
 const withOthers = (part: Parameters<typeof host>[1]) => [host(1), host(2, part), host(3, part)]
 const withHome = (volumeSupport: Partial<VolumeSupport>) => [
   host(1, {
-    description: { volumeSupport: { ...emptyVolumeSupport, mirrors: true, ...volumeSupport } },
+    description: {
+      volumeSupport: { ...emptyVolumeSupport, mirrors: true, restic: true, ...volumeSupport },
+    },
   }),
   host(2),
   host(3),
