@@ -432,6 +432,15 @@ export class Agent {
     return [...fenced, ...mirrored].map(({ name }) => name)
   }
 
+  /**
+   * Returns the volumes whose newest data no other node has. Without a session the orders may be
+   * outdated, as on a node that was removed, so there are none.
+   */
+  listSoleHomes(): readonly string[] {
+    const homes = this.#session.kind === 'running' ? (this.#orders?.homes ?? []) : []
+    return homes.filter(({ link }) => !link?.isComplete).map(({ name }) => name)
+  }
+
   /** A task is in this list before `ready()` returns the operation that starts it. */
   listFenced(): readonly FencedTask[] {
     const fromBootMs = this.#contact.fenceFromMs

@@ -96,7 +96,7 @@ export interface Backend {
    * Makes this node leave the cluster. The node stops its tasks and deletes its copy of the
    * cluster's state.
    */
-  leave(options: { readonly force: boolean }): Promise<void>
+  leave(options: { readonly force: boolean; readonly losses?: readonly string[] }): Promise<void>
   /**
    * Returns log lines of tasks on any node, sorted by time. With `follow`, new lines are also
    * returned until the caller cancels the request.

@@ -5,7 +5,7 @@
  */
 
 import type { IncomingMessage } from 'node:http'
-import { findReason, findSubject } from '../lib/docker/refusals.ts'
+import { findLosses, findReason, findSubject } from '../lib/docker/refusals.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { OWN_PATH, type Refusal } from '../rules/api/operation.ts'
@@ -78,7 +78,8 @@ export function errorBody(
 ): string {
   const isOwn = url.startsWith(`${OWN_PATH}/`) || headers['user-agent'] === 'tsswarm'
   const subject = url.startsWith(`${OWN_PATH}/stacks/`) ? findSubject(message) : {}
-  const refusal: Refusal = { message, reason: findReason(message), ...subject, line }
+  const reason = findReason(message)
+  const refusal: Refusal = { message, reason, losses: findLosses(message), ...subject, line }
   return `${JSON.stringify(isOwn ? refusal : { message })}\n`
 }
 

@@ -292,7 +292,7 @@ function listOfModule(
 export async function loadEntry(entry: Entry): Promise<Loaded> {
   const loaded = await entry.load()
   return 'run' in loaded
-    ? { entry, commands: [loaded], isGroup: false }
+    ? { entry, commands: [withLossFlag('', loaded)], isGroup: false }
     : { entry, commands: loaded.map((spec) => withLossFlag(entry.name, spec)), isGroup: true }
 }
 

@@ -1,11 +1,11 @@
 /**
- * Asks for confirmation before a destructive action. Without a terminal, tsswarm cannot ask. The
- * command then requires `--force` if the equivalent Docker command prompts. Otherwise it goes
- * ahead, so that scripts written for Docker keep working.
+ * Asks for confirmation before a destructive action. Without a terminal, tsswarm cannot ask, and the
+ * command requires `--yes`, or `--force` where Docker's does. Only Docker's own removals, whose
+ * arguments name all that goes, need no flag, so that scripts written for Docker keep working.
  */
 import { isCode } from '../lib/errors.ts'
 import type { Client } from './client.ts'
-import type { FlagSpec, Flags, World } from './command.ts'
+import type { FlagSpec, Flags, Invocation, World } from './command.ts'
 
 export const FORCE_FLAG: FlagSpec = { flags: '-f, --force', help: 'Do not ask for confirmation' }
 export const YES_FLAG: FlagSpec = { flags: '-y, --yes', help: 'Do not ask for confirmation' }
@@ -24,6 +24,31 @@ export async function confirm(world: World, flags: Flags, deed: Confirmation): P
       `${deed.command} asks for confirmation before it removes anything, and standard input is not a terminal: add --force`,
     )
   await askToContinue(world, deed)
+}
+
+/** Asks for confirmation, unless `--yes` was given. Without a terminal, it refuses. */
+export async function confirmLoss(world: World, flags: Flags, deed: Confirmation): Promise<void> {
+  if (flags.has('yes')) return
+  if (!world.isStdinTty)
+    throw new Error(
+      `${deed.warning}\n${deed.command} asks for confirmation, and standard input is not a terminal: add --yes`,
+    )
+  await askToContinue(world, deed)
+}
+
+/**
+ * Does the same for a step that gives up data of these volumes, for which `--accept-loss` counts as a
+ * yes too. Returns the invocation with a client that accepts the loss.
+ */
+export async function confirmVolumeLoss(
+  given: Invocation,
+  volumes: readonly string[],
+  deed: Confirmation,
+): Promise<Invocation> {
+  const { world, flags, client } = given
+  if (!volumes.every((name) => client.acceptedLosses.includes(name)))
+    await confirmLoss(world, flags, deed)
+  return { ...given, client: client.accepting(volumes) }
 }
 
 /**

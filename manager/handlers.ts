@@ -30,12 +30,12 @@ import {
 } from './git/stack-writes.ts'
 import { newImageVolumeReconciler } from './image-volumes.ts'
 import { handleLoginChange } from './logins/requests.ts'
+import { passGate } from './loss-gate.ts'
 import { ADMIN } from './model/access/access.ts'
 import { listDivisions } from './model/claims/divisions.ts'
 import { checkPortCount, withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { isScheduled } from './model/mode.ts'
-import { checkUnkeptData } from './model/mounts/unkept-data.ts'
 import { checkObjectSizes, checkTaskBytes } from './model/object-size.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
@@ -121,10 +121,10 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   checkVolumeCounts(view, own)
   checkPortCount(view, own)
   checkTaskBytes(view, own)
-  checkUnkeptData(view, own, acceptedLosses)
   const changes = withPreviews(view, own, context.random)
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
+  passGate(view, request, changes, authored)
   const recorded = recordRevisions(view, request, changes, authored)
   const verified = withVerifications(view, request, { changes: recorded, reply }, authored)
   const gated = withCheckpoints(view, request, verified, authored)
@@ -183,7 +183,7 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'nodeRemove':
       return withRemovalWarnings(
         view,
-        body.nodeRemove,
+        body.nodeRemove.id,
         handleNodeRemove(view, body.nodeRemove, context),
       )
     case 'secretCreate':

@@ -40,6 +40,7 @@ import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LoginCredentials, LoginSpec } from '../proto/gen/logins.ts'
 import type { DeliveryResult, DestinationSpec, Notice } from '../proto/gen/notify.ts'
 import type { Health, Network, Task } from '../proto/gen/objects.ts'
+import { checkLosses, listLeavingLosses } from '../rules/data/accepted-losses.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
 import { NodeBackups } from './backup/node-backups.ts'
@@ -264,7 +265,7 @@ export class NodeBackend implements Backend {
     return this.#options.node.unlock(key)
   }
 
-  async leave({ force }: { readonly force: boolean }): Promise<void> {
+  async leave({ force, losses }: Parameters<Backend['leave']>[0]): Promise<void> {
     const { node } = this.#options
     await node.leave(() => {
       if (node.state === 'inactive')
@@ -279,6 +280,9 @@ export class NodeBackend implements Backend {
           'failed-precondition',
           `volume ${volume} lives on this node, and would fail over without its last writes: drain the node first with 'tsswarm node update --availability drain NODE', or leave with --force`,
         )
+      // The swarm ends with its last manager, which is what `--force` says there.
+      if (node.manager !== undefined && node.listManagers().length <= 1) return
+      checkLosses(listLeavingLosses(node.agent?.listSoleHomes() ?? []), losses)
     })
   }
 

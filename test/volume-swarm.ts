@@ -137,6 +137,14 @@ export class VolumeSwarm extends Orchestration {
     this.isWallMoving = true
   }
 
+  /** Lets all later requests accept the loss of these volumes. */
+  accepting(...volumes: readonly string[]): this {
+    this.#acceptedLosses = volumes
+    return this
+  }
+
+  #acceptedLosses: readonly string[] = []
+
   /** Handles the requests before any control loop runs. Returns the last reply. */
   send(...bodies: readonly WriteRequest['body'][]): Handled['reply'] {
     const handled = bodies.map((body) => this.#handle(body, ''))
@@ -280,7 +288,8 @@ export class VolumeSwarm extends Orchestration {
   #handle(body: WriteRequest['body'], nodeId: string): Handled {
     const caller = { ...emptyCaller, nodeId }
     const { now, wallMs, random } = this
-    return handleWrite(this.view, { caller, body }, { now, wallMs, random, caller, managers: [] })
+    const request = { caller, body, acceptedLosses: this.#acceptedLosses }
+    return handleWrite(this.view, request, { now, wallMs, random, caller, managers: [] })
   }
 
   #isUp(nodeId: string): boolean {

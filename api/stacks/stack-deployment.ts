@@ -24,6 +24,7 @@ import { listUploadWarnings } from '../../rules/plugins/rclone-options.ts'
 import { checkStackCounts } from '../../rules/stack/counts.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../rules/stack/original-files.ts'
 import { formatSwaps } from '../../rules/stack/plan-faults.ts'
+import { listAcceptedLosses } from '../access/accepted-losses.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Api } from '../route.ts'
 import { loginToJson } from '../shape/login.ts'
@@ -207,9 +208,8 @@ export async function describeDeployment(
   const Data = await planData(api, view, request)
   const { confirmed, described } = await api.backend.runPlan(() => {
     const swaps = listSwaps({ before: view, after: plan.after }, request.name)
-    const open = swaps
-      .filter(({ volume }) => !request.leavesVolumes.includes(volume))
-      .map(swapToJson)
+    const accepted = [...request.leavesVolumes, ...listAcceptedLosses(ask)]
+    const open = swaps.filter(({ volume }) => !accepted.includes(volume)).map(swapToJson)
     const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
     const described = withSettingsNotes({ before: view, after: plan.after }, request, {
       Name: request.name,

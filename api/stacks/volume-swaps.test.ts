@@ -42,7 +42,7 @@ test.each([
 
   expect([plan.code, refused.code, getSource(swarm)]).toEqual([2, 1, 'shop_pgdata'])
   for (const { err } of [plan, refused])
-    expect(err).toMatch(new RegExp(`${text}.*--leave-volume shop_pgdata`))
+    expect(err).toMatch(new RegExp(`${text}.*--accept-loss shop_pgdata`))
   expect((await deployAs(swarm, file, '--prune --leave-volume shop_pgdata shop')).code).toBe(0)
 })
 
@@ -72,13 +72,57 @@ test.each([
   expect([result.code, getSource(swarm)]).toEqual([code, source])
 })
 
-test('a rollback needs no confirmation', async () => {
+test.each([
+  'stack rollback --detach shop',
+  'service rollback --detach shop_db',
+  'service update --detach --no-resolve-image --mount-add src=shop_pgdata,dst=/d shop_db',
+])('"%s" does not return to an outdated volume without the flag', async (line) => {
   const swarm = await start()
-  await deployAs(swarm, fileOf('pgdata:/d, pg_data:/e'), 'shop')
+  await deployAs(swarm, fileOf('pg_data:/d'), '--accept-loss shop_pgdata shop')
 
-  const { code } = await swarm.cli.run('stack', 'rollback', '--detach', '--revision', '1', 'shop')
+  const refused = await swarm.cli.run(...line.split(' '))
+  const source = getSource(swarm)
+  const accepted = await swarm.cli.run(...line.split(' '), '--accept-loss', 'shop_pg_data')
 
-  expect([code, swarm.getService('db').spec?.task?.container?.mounts.length]).toEqual([0, 1])
+  expect(refused.err).toMatch(/for shop_pgdata, which lacks what the .*--accept-loss shop_pg_data/)
+  expect([refused.code, source]).toEqual([1, 'shop_pg_data'])
+  expect([accepted.code, getSource(swarm)]).toEqual([0, 'shop_pgdata'])
+})
+
+test('a deployment of the earlier file, and the plan of a rollback, name the outdated volume', async () => {
+  const swarm = await start()
+  await deployAs(swarm, fileOf('pg_data:/d'), '--accept-loss shop_pgdata shop')
+
+  const { err } = await deployAs(swarm, fileOf('pgdata:/d'), 'shop')
+  const plan = await swarm.postAsDocker('/tsswarm/v1/stacks/shop/rollback/plan', {})
+
+  for (const text of [err, Object(plan).Warnings[0]])
+    expect(text).toContain('for shop_pgdata, which lacks what the service has written')
+})
+
+test("Docker's client gets a refusal that says how to go on, also after stack rm", async () => {
+  const swarm = await startProduction()
+  const specOf = (Name: string, Source: string) => ({
+    Name,
+    Labels: { 'com.docker.stack.namespace': 'shop', 'com.docker.stack.image': Name },
+    TaskTemplate: {
+      ContainerSpec: { Image: 'x', Mounts: [{ Type: 'volume', Source, Target: '/d' }] },
+    },
+  })
+  const create = (name: string, source: string) =>
+    swarm.postAsDocker('/services/create', specOf(name, source))
+  await create('shop_db', 'shop_pgdata')
+  const path = `/services/shop_db/update?version=${swarm.getService('db').meta?.version}`
+
+  const updated = await swarm.postAsDocker(path, specOf('shop_db', 'shop_pg_data'))
+  await swarm.cli.run('service', 'rm', 'shop_db')
+  const other = await create('shop_cache', 'shop_cache')
+  const mistyped = await create('shop_db', 'shop_pg_data')
+
+  const message = `${SWAP}. To go on anyway, run the tsswarm command with --accept-loss shop_pgdata, which deletes no volume`
+  expect([updated, mistyped]).toEqual([{ message }, { message }])
+  for (const reply of [other, await create('shop_db', 'shop_pgdata')])
+    expect(reply).toHaveProperty('ID')
 })
 
 test('a swap is refused without production settings too', async () => {
@@ -100,7 +144,7 @@ test("the dashboard's editor is refused too, and its plan names the volumes", as
     })
 
   expect(await post('plan')).toMatchObject({ Swaps: [{ Volume: 'shop_pgdata', Message: SWAP }] })
-  expect(await post('deploy')).toMatchObject({ reason: 'leaves-volume' })
+  expect(await post('deploy')).toMatchObject({ reason: 'leaves-volume', losses: ['shop_pgdata'] })
   expect(await post('deploy', { LeaveVolumes: ['shop_pgdata'] })).toMatchObject({ Revision: 2 })
 })
 
@@ -135,7 +179,7 @@ test('stack rm is no way around the confirmation', async () => {
   const confirmed = await deployAs(swarm, fileOf('pg_data:/d'), '--leave-volume shop_pgdata shop')
 
   expect([refused.code, confirmed.code]).toEqual([1, 0])
-  expect(refused.err).toMatch(/without the data in volume shop_pgdata.*--leave-volume shop_pgdata/)
+  expect(refused.err).toMatch(/without the data in volume shop_pgdata.*--accept-loss shop_pgdata/)
 })
 
 test.each([
@@ -224,7 +268,7 @@ test.each([
   expect(code).toBe(1)
   for (const text of [err, Object(reply).message]) {
     expect(text).toContain('compose.yaml:')
-    expect(text).not.toContain('--leave-volume')
+    expect(text).not.toContain('--accept-loss')
   }
 })
 

@@ -70,7 +70,7 @@ test.each(['done', 'failed'] as const)(
     onTestFinished(() => void vi.useRealTimers())
     const onVacated = vi.fn()
 
-    void vacateNode(backend, 'node2').then(onVacated)
+    void vacateNode(backend, 'node2', []).then(onVacated)
     await vi.advanceTimersByTimeAsync(600_000)
     expect(onVacated).not.toHaveBeenCalled()
     for (let round = 0; round < 6; round++) reportJobs(backend, () => ({ state, error: 'no room' }))

@@ -4,9 +4,11 @@
  * waits longer for volumes, because a removal would end their moves and strand their data.
  */
 import { HOUR_MS } from '../../lib/clock.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import { sortByRank } from '../../lib/sort-by-rank.ts'
 import { isHolding } from '../../manager/model/reservations.ts'
 import { isJobTask } from '../../manager/model/task.ts'
+import { findVolume, isNodeUp } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyNodeSpec } from '../../proto/gen/specs.ts'
@@ -21,10 +23,53 @@ const DEADLINE_MS = 20_000
 const MOVES_MS = HOUR_MS
 
 /**
- * Moves a node's tasks to other nodes, and waits until they have moved or the deadline passes.
- * Tasks that cannot run elsewhere stay on the node.
+ * Moves a node's tasks and volumes to other nodes, and waits until they have moved or cannot. Unused
+ * volumes stay if the user has given them up.
  */
-export async function vacateNode(backend: Backend, id: string): Promise<void> {
+export async function vacateNode(
+  backend: Backend,
+  id: string,
+  givenUp: readonly string[],
+): Promise<void> {
+  await drain(backend, id)
+  const view = await backend.read('linearizable')
+  if (!isRemovable(view.nodes.get(id))) return
+  for (const { name, users, settings, isForgotten } of [...view.volumes.by('home', id)])
+    if (users.length === 0 && !settings?.perNode && !isForgotten && !givenUp.includes(name))
+      await moveUnused(backend, id, name)
+}
+
+/** A drain moves only the volumes of services. The removal itself refuses if this one stays too. */
+async function moveUnused(backend: Backend, id: string, name: string): Promise<void> {
+  const isIdle = (view: View): boolean => findVolume(view, name)?.operation === undefined
+  await untilState(backend, isIdle, MOVES_MS)
+  const view = await backend.read('linearizable')
+  const volume = findVolume(view, name)
+  if (volume?.nodeId !== id) return
+  const others = [...view.nodes.list()].filter((node) => node.id !== id && isNodeUp(view, node.id))
+  const hasCopy = (node: Node): boolean => volume.standbys.some(({ nodeId }) => nodeId === node.id)
+  for (const { id: nodeId } of sortByRank(others, (node) => [Number(!hasCopy(node))])) {
+    const action = { kind: 'move', move: { nodeId } } as const
+    try {
+      await backend.write({
+        kind: 'volumeChange',
+        volumeChange: { name, action, version: undefined },
+      })
+    } catch (error) {
+      if (isCode(error, 'failed-precondition') || isCode(error, 'permission-denied')) continue
+      throw error
+    }
+    await backend.read('linearizable')
+    await untilState(backend, isIdle, MOVES_MS)
+    return
+  }
+}
+
+function isRemovable(node: Node | undefined): node is Node {
+  return node?.status?.state === 'ready' && node.member === undefined
+}
+
+async function drain(backend: Backend, id: string): Promise<void> {
   const earlier = new Set<string>()
   for (;;) {
     const view = await backend.read('linearizable')
@@ -68,7 +113,7 @@ function listUsedVolumes(view: View, id: string): readonly SwarmVolume[] {
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)
-  if (node?.status?.state !== 'ready' || node.member !== undefined) return undefined
+  if (!isRemovable(node)) return undefined
   const isOccupied = [...view.tasks.by('node', id)].some(
     (task) => isHolding(task) && task.slot > 0 && !isJobTask(task),
   )

@@ -248,7 +248,7 @@ const rmCommand: CommandSpec = {
   flags: [
     {
       flags: '-f, --force',
-      help: 'Remove a node that is up, moving its tasks first, or one that holds a volume in use',
+      help: 'Remove a node that is up, and move its tasks and volumes first',
     },
   ],
   examples: ['tsswarm node rm worker1', 'tsswarm node rm --force worker1'],

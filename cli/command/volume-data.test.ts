@@ -240,6 +240,20 @@ describe('move', () => {
   })
 })
 
+test.each([
+  'volume adopt shop_files beta --copy 1',
+  'volume discard shop_files',
+  'volume forget --force shop_files',
+  'volume import --replace shop_files /tmp',
+  'volume promote --force shop_files',
+])('without a terminal, "%s" needs --yes', async (line) => {
+  await start(withVolumes(WORLD))
+  const { index } = swarm.backend.store.view()
+
+  expect(await run(line)).toMatchObject({ code: 1, err: expect.stringContaining('add --yes') })
+  expect(swarm.backend.store.view().index).toBe(index)
+})
+
 describe('promote', () => {
   test('loses nothing while the home is up', async () => {
     await start(withVolumes(WORLD))
@@ -254,7 +268,8 @@ describe('promote', () => {
     [{ answer: 'n' }, '', 'alpha'],
     [{ answer: 'y' }, '', 'beta'],
     [{ answer: 'n' }, ' --yes', 'beta'],
-    [{}, '', 'beta'],
+    [{}, '', 'alpha'],
+    [{}, ' --accept-loss shop_files', 'beta'],
   ])('with %j%s shows the loss, and leaves the home on %s', async (options, flags, home) => {
     await start(withVolumes(WORLD))
     setState('node1', 'down')
@@ -280,8 +295,8 @@ describe('promote', () => {
     setState('node1', 'down')
     const report = () => ({ state: 'failed', error: 'the standby copy is missing' }) as const
 
-    const first = await run('volume promote shop_files', { report })
-    const second = await run('volume promote shop_files')
+    const first = await run('volume promote -y shop_files', { report })
+    const second = await run('volume promote -y shop_files')
 
     expect([first.code, second.code], second.err).toEqual([1, 0])
     expect([first.out, second.out]).toEqual(
@@ -375,7 +390,7 @@ test.each([
   ['restore shop_files', 1, 'add --replace'],
   ["restore shop_files --backup ''", 125, 'must not be empty'],
   ["discard shop_files ''", 125, 'must not be empty'],
-  ['forget shop_files', 1, 'may exist nowhere else'],
+  ['forget --yes shop_files', 1, 'may exist nowhere else'],
   ['discard shop_files alpha', 1, 'no old copy on alpha'],
   ['adopt shop_files beta --empty --copy 1', 125, 'cannot be combined'],
 ])('volume %s is refused', async (line, code, message) => {
@@ -401,7 +416,7 @@ describe('backups', () => {
       'kept on beta until you discard it',
     )
     expect((await run('volume adopt data beta')).err).toContain('add --copy 1 for the old copy')
-    expect(lastLine(await succeed('volume adopt data beta --copy 1'))).toContain('switched')
+    expect(lastLine(await succeed('volume adopt -y data beta --copy 1'))).toContain('switched')
   })
 
   test.each(['restore data --as copy --node alpha', 'move data alpha'])(
@@ -438,10 +453,10 @@ describe('copies', () => {
   test('adopt switches to an old copy, and reports a claim that fails', async () => {
     await start(withVolumes(WORLD))
 
-    expect(lastLine(await succeed('volume adopt shop_files beta --copy 1'))).toContain(
+    expect(lastLine(await succeed('volume adopt -y shop_files beta --copy 1'))).toContain(
       'switched to the copy on beta',
     )
-    const failed = await run('volume adopt blog_files beta', {
+    const failed = await run('volume adopt -y blog_files beta', {
       report: ({ kind }) => (kind === 'claim' ? { state: 'failed', error: 'it is gone' } : {}),
     })
     expect(failed).toMatchObject({ code: 1, err: expect.stringContaining('beta: it is gone') })
@@ -489,34 +504,39 @@ describe('nodes', () => {
     expect((await run('node update --availability drain beta')).err).toContain('volume data stays')
   })
 
-  test('rm needs --force for the home of a volume in use, and says what is lost', async () => {
+  test('rm names each volume that only the node has, and --force does not accept that', async () => {
     await start(withVolumeSupport(WORLD, { node1: ['both'], node2: ['data', 'both', 'notes'] }))
     await succeed('service create -d --name db --no-resolve-image --mount src=data,dst=/d postgres')
     setState('node2', 'down')
 
-    expect(await run('node rm beta')).toMatchObject({
-      code: 1,
-      err: expect.stringContaining('beta holds the data of volume data, which a service uses'),
-    })
-    expect(await run('node rm --force beta')).toEqual({
+    for (const line of ['node rm beta', 'node rm --force beta'])
+      expect(await run(line)).toMatchObject({
+        code: 1,
+        err: expect.stringMatching(
+          /beta has the only copy of volume data .*only copy of volume notes.* --accept-loss data --accept-loss notes\n$/,
+        ),
+      })
+    expect(await run('node rm --accept-loss data --accept-loss notes beta')).toEqual({
       code: 0,
       out: 'beta\n',
-      err: expect.stringMatching(
-        /^volume data had its home on beta: .*\nbeta has the only copy of volume notes\n$/,
-      ),
+      err: expect.stringMatching(/^volume data had its home on beta: .*\n$/),
     })
   })
 
-  test('rm --force of a node that is up waits until its volumes have moved', async () => {
-    await startDatabase()
-    const removal = run('node rm --force beta')
-    const isRemoved = () => swarm.backend.store.view().nodes.get('node2') === undefined
+  test.each([false, true])(
+    'rm --force of a node that is up moves its volumes (unused: %s)',
+    async (isUnused) => {
+      await startDatabase()
+      if (isUnused) await succeed('service rm db')
+      const removal = run('node rm --force beta')
+      const isRemoved = () => swarm.backend.store.view().nodes.get('node2') === undefined
 
-    await expect.poll(() => reportJobs(swarm.backend) ?? isRemoved(), { interval: 1 }).toBe(true)
+      await expect.poll(() => reportJobs(swarm.backend) ?? isRemoved(), { interval: 1 }).toBe(true)
 
-    expect((await removal).code).toBe(0)
-    expect(await getStatus()).toMatchObject({ State: 'ready', Home: { Node: 'alpha' } })
-  })
+      expect((await removal).code).toBe(0)
+      expect(await getStatus()).toMatchObject({ State: 'ready', Home: { Node: 'alpha' } })
+    },
+  )
 })
 
 describe('declarations', () => {

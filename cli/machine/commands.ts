@@ -122,7 +122,10 @@ const rmCommand: CommandSpec = {
   summary: 'Move the tasks off machines, and take the machines out of the swarm',
   args: '<machine...>',
   flags: [
-    { flags: '-f, --force', help: 'Remove a machine that has volumes, or that SSH cannot reach' },
+    {
+      flags: '-f, --force',
+      help: 'Move its volumes away first, and remove it even if SSH cannot reach it',
+    },
   ],
   examples: ['tsswarm machine rm node3'],
   run: async (given) => (await import('./remove.ts')).removeMachines(given),

@@ -16,6 +16,7 @@ import {
 import { quote } from '../../lib/shell/quote.ts'
 import type { Input, Key, Reply } from '../../rules/api/operations.ts'
 import { API_SOCKET } from '../../rules/api-socket.ts'
+import { toLossHeaders } from '../../rules/data/accepted-losses.ts'
 import {
   type Client,
   isRefusedFor,
@@ -44,8 +45,8 @@ const fail = (cause) => {
   process.exit(1)
 }
 text(process.stdin).then((input) => {
-  const { body, timeoutMs, ...options } = JSON.parse(input)
-  const headers = { 'User-Agent': 'tsswarm', 'Content-Type': 'application/json' }
+  const { body, timeoutMs, more, ...options } = JSON.parse(input)
+  const headers = { 'User-Agent': 'tsswarm', 'Content-Type': 'application/json', ...more }
   require('http').request({ ...options, headers, agent: false }, async (reply) =>
     console.log('\\n' + JSON.stringify({ status: reply.statusCode, body: await text(reply) })),
   ).on('error', (error) => fail(error.message)).end(body, () => {
@@ -67,6 +68,11 @@ export function callDaemon(
   return send(login, { method, path, body: JSON.stringify(body) })
 }
 
+/** Makes a host leave its swarm, although it may still take itself for the home of these volumes. */
+export async function leaveSwarm(login: Login, losses: readonly string[]): Promise<void> {
+  await send(login, { method: 'POST', path: '/swarm/leave?force=1', more: toLossHeaders(losses) })
+}
+
 /** Reads from a daemon that may hang. Throws if it refuses, or does not answer soon. */
 export function askDaemon(login: Login, path: string): Promise<Json> {
   return send(login, { method: 'GET', path, timeoutMs: ANSWER_MS })
@@ -74,7 +80,7 @@ export function askDaemon(login: Login, path: string): Promise<Json> {
 
 async function send(
   login: Login,
-  call: { method: string; path: string; body?: string; timeoutMs?: number },
+  call: { method: string; path: string; body?: string; timeoutMs?: number; more?: object },
 ): Promise<Json> {
   const { method, path } = call
   const request = { ...call, socketPath: socketOf(login) }
@@ -156,9 +162,18 @@ export function newAsker(login: Login): Pick<Client, 'ask'> {
 }
 
 /** Removes a worker. A missing node is no error, because an earlier attempt may have removed it. */
-export function deleteNode(manager: Login, world: World, id: string): Promise<Json> {
+export function deleteNode(
+  manager: Login,
+  world: World,
+  id: string,
+  losses: readonly string[] = [],
+): Promise<Json> {
   return retryDuringDemotion(world, () =>
-    callDaemon(manager, 'DELETE', `/nodes/${id}?force=1`).catch((error: unknown) => {
+    send(manager, {
+      method: 'DELETE',
+      path: `/nodes/${id}?force=1`,
+      more: toLossHeaders(losses),
+    }).catch((error: unknown) => {
       if (!isCode(error, 'not-found')) throw error
       return undefined
     }),

@@ -39,12 +39,18 @@ test.each([
   [{ State: 'home-removed', Standbys: [HERE, THERE] }, /^$/],
   [{ State: 'ready', Home: HERE, Standbys: [THERE] }, /^w: it is the home.*volume move db NODE/s],
   [{ State: 'home-down', Home: HERE }, /^w: it is the home.*volume status db/s],
-  [{ State: 'per-node', Nodes: [HERE, THERE] }, /^w: it has its own volume db.*--force[^:]*$/s],
+  [
+    { State: 'per-node', Nodes: [HERE, THERE] },
+    /^w: it has its own volume db.*--accept-loss db[^:]*$/s,
+  ],
   [
     { State: 'per-node', Nodes: [{ ...HERE, NodeState: 'ready' }] },
     /'tsswarm --node w volume rm db'/,
   ],
-  [{ State: 'per-node', Nodes: [{ ...HERE, NodeState: 'down' }] }, /Fix: start the host .*--force/],
+  [
+    { State: 'per-node', Nodes: [{ ...HERE, NodeState: 'down' }] },
+    /Fix: start the host .*--accept-loss db/,
+  ],
   [{ State: 'home-down', Standbys: [HERE, { NodeID: 'x' }] }, /last standby.*volume promote db/s],
 ])('a node leaves the volume %j: %s', (volume, expected) => {
   const problems = judgeVolumes(

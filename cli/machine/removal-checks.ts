@@ -37,9 +37,9 @@ export function judgeVolumes(
 ): readonly Problem[] {
   const ids = new Set(leaving.map((node) => textAt(node, 'ID')))
   const isLeaving = (place: PlaceJson): boolean => ids.has(place.NodeID)
-  const orForce = 'or add --force to remove the machine anyway'
   return volumes.flatMap((volume) => {
     const name = volume.Name
+    const orAccept = `or add --accept-loss ${name} to remove the machine anyway`
     const state = volume.State
     const home = volume.Home
     if (state === 'per-node')
@@ -48,8 +48,8 @@ export function judgeVolumes(
         cause: `it has its own volume ${name}, of which no other node has a copy`,
         fix:
           place.NodeState === 'ready'
-            ? `save the data and run 'tsswarm --node ${place.Node} volume rm ${name}', ${orForce}`
-            : `start the host to save the data, ${orForce}`,
+            ? `save the data and run 'tsswarm --node ${place.Node} volume rm ${name}', ${orAccept}`
+            : `start the host to save the data, ${orAccept}`,
       }))
     if (home && isLeaving(home))
       return {
@@ -57,15 +57,15 @@ export function judgeVolumes(
         cause: `it is the home of the volume ${name}`,
         fix:
           state === 'home-down'
-            ? `see 'tsswarm volume status ${name}' for the ways to recover it, ${orForce}`
-            : `run 'tsswarm volume move ${name} NODE', ${orForce}`,
+            ? `see 'tsswarm volume status ${name}' for the ways to recover it, ${orAccept}`
+            : `run 'tsswarm volume move ${name} NODE', ${orAccept}`,
       }
     const standbys = volume.Standbys.filter((each) => each.TakenAt !== undefined)
     if (!state.startsWith('home-') || !standbys.every(isLeaving)) return []
     return standbys.map((place) => ({
       host: place.Node,
       cause: `it has the last standby of the volume ${name}, whose home is lost`,
-      fix: `run 'tsswarm volume promote ${name}' and move the volume, ${orForce}`,
+      fix: `run 'tsswarm volume promote ${name}' and move the volume, ${orAccept}`,
     }))
   })
 }

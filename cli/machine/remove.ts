@@ -4,14 +4,21 @@
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, textAt, textsAt } from '../../lib/json/json.ts'
-import type { Invocation, World } from '../command.ts'
+import type { Invocation } from '../command.ts'
 import { type Context, getContext, type Machine, saveContext } from '../context/store.ts'
 import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
 import { formatProblems, type Problem } from './checks.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { Progress } from './progress.ts'
-import { awaitNode, callDaemon, deleteNode, demoteNode, readOperation } from './remote-daemon.ts'
+import {
+  awaitNode,
+  callDaemon,
+  deleteNode,
+  demoteNode,
+  leaveSwarm,
+  readOperation,
+} from './remote-daemon.ts'
 import { judgeQuorum, judgeVolumes, nameOfNode } from './removal-checks.ts'
 import { findMachine, getChosenContext, unknownMachine, withoutMachine } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
@@ -41,7 +48,10 @@ export async function removeMachines(given: Invocation): Promise<void> {
       (a, b) => Number(isUp(a.node)) - Number(isUp(b.node)),
     )
     const leaving = targets.flatMap(({ node }) => (node === undefined ? [] : [node]))
-    const volumes = flags.has('force') ? [] : await readOperation(manager, 'GET /volumes')
+    const losses = flags.list('accept-loss')
+    const all = await readOperation(manager, 'GET /volumes')
+    // With `--force`, the managers move what they can, and refuse the rest themselves.
+    const volumes = flags.has('force') ? [] : all.filter(({ Name }) => !losses.includes(Name))
     refuse([...judgeQuorum(leaving, nodes), ...judgeVolumes(leaving, volumes)])
     if (theirs.includes(formatSshAddress(manager.address)))
       refuse([
@@ -61,10 +71,13 @@ export async function removeMachines(given: Invocation): Promise<void> {
 
     for (const target of targets) {
       const { name, id } = target
-      if (target.node !== undefined) await removeNode(target, manager, world, progress)
+      if (target.node !== undefined) await removeNode(target, manager, given, progress)
       const login = reached.get(target)
+      // The managers have let the node go, but its own orders may be older.
+      const homed = all.filter(({ Home }) => Home?.NodeID === id).map(({ Name }) => Name)
       const isClean =
-        login !== undefined && (await progress.during(name, 'leaving', () => leave(login, id)))
+        login !== undefined &&
+        (await progress.during(name, 'leaving', () => leave(login, id, homed)))
       if (!isClean)
         progress.say(
           name,
@@ -115,7 +128,7 @@ async function reach(
 async function removeNode(
   { name, id, node }: Target,
   manager: Login,
-  world: World,
+  { world, flags }: Invocation,
   progress: Progress,
 ): Promise<void> {
   if (textAt(node, 'Spec', 'Role') === 'manager' || !isWorker(node))
@@ -124,16 +137,15 @@ async function removeNode(
       await awaitNode(manager, world, { id, name, what: 'a worker', isReached: isWorker })
     })
   const reply = await progress.during(name, 'moving its tasks to other nodes', () =>
-    deleteNode(manager, world, id),
+    deleteNode(manager, world, id, flags.list('accept-loss')),
   )
   for (const warning of textsAt(reply, 'Warnings')) progress.say(name, warning)
 }
 
 /** Returns whether the daemon answers. One that has joined another swarm meanwhile is left alone. */
-async function leave(login: Login, id: string): Promise<boolean> {
+async function leave(login: Login, id: string, homed: readonly string[]): Promise<boolean> {
   const info = await callDaemon(login, 'GET', '/info').catch(() => undefined)
-  if (textAt(info, 'Swarm', 'NodeID') === id)
-    await callDaemon(login, 'POST', '/swarm/leave?force=1')
+  if (textAt(info, 'Swarm', 'NodeID') === id) await leaveSwarm(login, homed)
   return info !== undefined
 }
 

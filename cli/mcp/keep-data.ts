@@ -24,8 +24,8 @@ export async function checkLifetime(client: Client, name: string, seconds: numbe
 }
 
 /**
- * Throws unless each service keeps its volumes where they are. The managers list swaps neither for
- * a preview nor for a rollback.
+ * Throws unless each service keeps its volumes where they are. The managers refuse no swap in a
+ * preview, and their refusals name a flag that an agent does not have.
  */
 export function checkMounts(changes: readonly ChangeJson[], current: readonly Json[]): void {
   const services = changes.filter(({ Kind }) => Kind === 'service')

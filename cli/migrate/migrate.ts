@@ -5,7 +5,7 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmLoss } from '../confirm.ts'
 import { Progress } from '../machine/progress.ts'
 import { exitWith, usageError } from '../usage-error.ts'
 import { copyNodeLabels } from './copy-objects.ts'
@@ -151,11 +151,7 @@ async function moveBack(run: Run, given: Invocation): Promise<void> {
 }
 
 async function ask({ world, flags }: Invocation, warning: string): Promise<void> {
-  if (!world.isStdinTty && !flags.has('yes'))
-    throw new Error(
-      'migrate asks for confirmation, and standard input is not a terminal: add --yes',
-    )
-  await confirmIfInteractive(world, flags, { command: 'migrate', warning })
+  await confirmLoss(world, flags, { command: 'migrate', warning })
 }
 
 function listBlockers({ stack, findings }: Plan): readonly string[] {

@@ -52,7 +52,8 @@ import { changeStack, readTimeoutMs } from './change-stack.ts'
 import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
-import { uploadFolders } from './folders/folder-uploads.ts'
+import { type FolderUpload, uploadFolder } from './folders/folder-uploads.ts'
+import { withdrawUploads } from './folders/withdrawal.ts'
 import {
   checkAhead,
   type Files,
@@ -79,6 +80,8 @@ type Prepared = {
   readonly objects: StackObjects
   readonly built: BuiltImages
   readonly send: () => Promise<StackChanges>
+  /** The uploads that `send` has completed. */
+  readonly sent: readonly FolderUpload[]
 }
 
 /** The maximum size of a deployment in bytes. The daemon refuses larger requests. */
@@ -115,7 +118,7 @@ export async function deployStack(
   )
   const ownImages = await chooseOwnImages(given, project, { stack, stored })
   const source = { ...files, project: withOwnImages(project, stack, ownImages), ownImages }
-  const { objects, built, send } = await prepareDeployment(given, source)
+  const { objects, built, send, sent } = await prepareDeployment(given, source)
   const declared = mapFollowing(project.model)
   const isPreview = isPreviewOf(flags, stored)
   if (declared && isPreview)
@@ -129,7 +132,12 @@ export async function deployStack(
     const { printPlan } = await import('./print-plan.ts')
     return printPlan(given, withBuilds(await send(), built))
   }
-  await changeStack(given, send, { isAtomic: flags.has('atomic') })
+  try {
+    await changeStack(given, send, { isAtomic: flags.has('atomic') })
+  } catch (error) {
+    if (flags.has('atomic')) await withdrawUploads(given, sent)
+    throw error
+  }
   await follow()
   const routed = objects.Services.filter((spec) => isRouted(labelsAt(spec, 'Labels')))
   const remembered = [...stored.Routes, ...(readRouteFlags(flags)?.Add ?? [])]
@@ -230,15 +238,19 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
     if (!(error instanceof DaemonRefusal)) throw error
     throw locateError(error, error.refusal, origin)
   }
+  const sent: FolderUpload[] = []
   const send = async (): Promise<StackChanges> => {
     if (!isPlan && uploads.length > 0) {
       // A stack that is refused must not wait for its upload, or leave a copy that grows old.
       await request.check().catch(locate)
-      await uploadFolders(given, uploads, objects.Services)
+      for (const upload of uploads) {
+        await uploadFolder(given, upload, objects.Services)
+        sent.push(upload)
+      }
     }
     return request.send(isPlan).catch(locate)
   }
-  return { objects, built, send }
+  return { objects, built, send, sent }
 }
 
 /**

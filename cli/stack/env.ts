@@ -5,7 +5,7 @@ import { decodeText } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { EnvResult } from '../../rules/api/stack-settings.ts'
 import { type Invocation, readFlag } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmLoss } from '../confirm.ts'
 import { readAll } from '../read-all.ts'
 import { printListing } from '../text/list.ts'
 import { parseCount, parseDuration } from '../text/units.ts'
@@ -97,7 +97,7 @@ export async function removeVariables(given: Invocation): Promise<void> {
   }
   if (Remove.length > 0 || File !== undefined)
     throw usageError('--all removes everything, so it takes neither names nor --file')
-  await confirmIfInteractive(world, flags, {
+  await confirmLoss(world, flags, {
     command: 'stack env rm',
     warning: `This removes all stored variables of stack ${name}, and their revisions.`,
   })

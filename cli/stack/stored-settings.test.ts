@@ -286,7 +286,7 @@ describe('stored variables', () => {
     for (const act of [
       () => run('env update shop A=1'),
       () => swarm.deploy(SIMPLE, ...ROUTE),
-      () => run('env rm --all shop'),
+      () => run('env rm --all --yes shop'),
     ])
       await act().then(note)
 
@@ -307,7 +307,7 @@ describe('stored variables', () => {
     await swarm.deploy()
     expect([getEnv(), listRoutes()]).toEqual([['A=1'], []])
 
-    await run('env rm --all shop')
+    await run('env rm --all --yes shop')
     expect(swarm.view().stackSettings.size).toBe(0)
   })
 })

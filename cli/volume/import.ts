@@ -1,6 +1,7 @@
 /** `volume import` fills a volume from a folder. `move-folder.ts` handles a folder of a node. */
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmVolumeLoss } from '../confirm.ts'
+import { mayReplace } from '../loss-flag.ts'
 import { usageError } from '../usage-error.ts'
 import { findVolume } from './calls.ts'
 import { moveFolder } from './move-folder.ts'
@@ -18,9 +19,9 @@ export async function importFolder(given: Invocation): Promise<void> {
     throw usageError(
       `the volume gets its home on ${node}: leave out --node, and move it afterwards`,
     )
-  const Replace = flags.has('replace')
+  const Replace = mayReplace(given, name)
   if (Replace && (await findVolume(client, name))?.Home !== undefined)
-    await confirmIfInteractive(world, flags, {
+    await confirmVolumeLoss(given, [name], {
       command: 'volume import',
       warning: `The tasks that use volume ${name} will restart with the files of ${folder}. The present data is kept aside.`,
     })

@@ -13,7 +13,8 @@ import { quote } from '../../lib/shell/quote.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmLoss } from '../confirm.ts'
+import { mayReplace } from '../loss-flag.ts'
 import { outlastOutage } from '../service/wait.ts'
 import { waitForStack } from '../stack/wait-for-stack.ts'
 import { getNodeId, sendChange } from './calls.ts'
@@ -32,7 +33,7 @@ export async function moveFolder(given: Invocation, asked: Move): Promise<void> 
   const services = await listUsers(client, move)
   const names = services.map((service) => textAt(service, 'Spec', 'Name')).join(', ')
   if (services.length > 0)
-    await confirmIfInteractive(world, flags, {
+    await confirmLoss(world, flags, {
       command: 'volume import',
       warning: `${names} will stop while ${move.folder} is copied, and then use volume ${move.name}.`,
     })
@@ -80,7 +81,7 @@ async function copy(
 ): Promise<string> {
   const { flags, client } = given
   const consent = {
-    Replace: flags.has('replace'),
+    Replace: mayReplace(given, name),
     AllowInconsistent: flags.has('allow-inconsistent'),
   }
   const body = { Node: node, Folder: folder, ReplacesFolder, ...consent }

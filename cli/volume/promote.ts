@@ -2,7 +2,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { StandbyJson, VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmVolumeLoss } from '../confirm.ts'
 import { getNodeId, getVolume } from './calls.ts'
 import { keepHome } from './keep-home.ts'
 import { formatBound, formatSpan } from './phrases.ts'
@@ -35,8 +35,9 @@ export async function promote(given: Invocation): Promise<void> {
   const isInSync = ['in-sync', 'differs'].includes(findCopy(volume, nodeId)?.Mirror?.State ?? '')
   const former = isInSync ? 'becomes the mirror' : 'keeps its copy aside'
   const warning = `The tasks will restart on ${node} without those writes. ${home} ${former}.`
-  await confirmIfInteractive(world, flags, { command: 'volume promote', warning })
-  await runOperation(given, 'POST /volumes/:name/promote', {
+  const names = group.map(({ Name }) => Name)
+  const confirmed = await confirmVolumeLoss(given, names, { command: 'volume promote', warning })
+  await runOperation(confirmed, 'POST /volumes/:name/promote', {
     name,
     body: { Node: nodeId, Force: flags.has('force') },
   })

@@ -3,7 +3,8 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
 import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmLoss, confirmVolumeLoss } from '../confirm.ts'
+import { mayReplace } from '../loss-flag.ts'
 import { parseCount } from '../text/units.ts'
 import { goBack, planRewind } from '../timeline/go-back.ts'
 import { usageError } from '../usage-error.ts'
@@ -49,7 +50,7 @@ export async function restore(given: Invocation): Promise<void> {
       Destination: await readNamedDestination(client, flags, source),
       Backup: readName(flags.text('backup'), '--backup'),
       Node: readName(flags.text('node'), '--node'),
-      Replace: flags.has('replace'),
+      Replace: mayReplace(given, name),
       AllowInconsistent: flags.has('allow-inconsistent') || undefined,
     },
   })
@@ -61,7 +62,7 @@ async function restoreAt(given: Invocation, source: string, name: string): Promi
   const others = ['from', 'password-secret', 'credentials-secret', 'backup', 'allow-inconsistent']
   const clash = [...others, ...(name === source ? ['node'] : [])].find(flags.isGiven)
   if (clash !== undefined) throw usageError(`--at cannot be combined with --${clash}`)
-  if (name === source && !flags.has('replace'))
+  if (name === source && !mayReplace(given, name))
     throw usageError(
       `add --as NAME to get a copy beside volume ${source}, or --replace to return the volume itself`,
     )
@@ -71,12 +72,12 @@ async function restoreAt(given: Invocation, source: string, name: string): Promi
   if (!flags.has('quiet'))
     world.warn(`This copies the data that volume ${source} had at ${AsOf.replace(/\.\d+Z$/, 'Z')}.`)
   const Node = readName(flags.text('node'), '--node')
-  const body = { Source: source, Checkpoint, Backup, Node, Replace: flags.has('replace') }
+  const body = { Source: source, Checkpoint, Backup, Node, Replace: mayReplace(given, name) }
   await runOperation(given, 'POST /volumes/:name/restore', { name, body })
 }
 
 export async function adopt(given: Invocation): Promise<void> {
-  const { args, flags, world } = given
+  const { args, flags } = given
   const [name = '', node = ''] = args
   const copy = flags.text('copy')
   const isEmpty = flags.has('empty')
@@ -89,8 +90,8 @@ export async function adopt(given: Invocation): Promise<void> {
   if (!isEmpty && copy === undefined) await refuseUnclear(given, name, node)
   const next = isEmpty ? `an empty volume on ${node}` : `the copy on ${node}`
   const warning = `The tasks that use volume ${name} will restart with ${next}. The present data is kept aside.`
-  await confirmIfInteractive(world, flags, { command: 'volume adopt', warning })
-  await runOperation(given, 'POST /volumes/:name/adopt', { name, body })
+  const confirmed = await confirmVolumeLoss(given, [name], { command: 'volume adopt', warning })
+  await runOperation(confirmed, 'POST /volumes/:name/adopt', { name, body })
 }
 
 /** The home's own files and an old copy beside them are both "the copy on that node". */
@@ -132,7 +133,7 @@ export async function discard(given: Invocation): Promise<void> {
   if (copies.length === 0) throw new SwarmError('not-found', `volume ${name} has no ${which}`)
   const what = `the kept ${copies.length === 1 ? 'copy' : 'copies'} of volume ${name} on ${listNodes(copies)}`
   const warning = `This will delete ${what}.`
-  await confirmIfInteractive(world, flags, { command: 'volume discard', warning })
+  await confirmLoss(world, flags, { command: 'volume discard', warning })
   await sendChange(given, 'POST /volumes/:name/discard', {
     name,
     body: { Node: node, Epoch: epoch },
@@ -141,15 +142,15 @@ export async function discard(given: Invocation): Promise<void> {
 }
 
 export async function forget(given: Invocation): Promise<void> {
-  const { args, flags, world, client } = given
+  const { args, flags, client } = given
   const name = args[0] ?? ''
   const volume = await getVolume(client, name)
   const others = listNodes([...volume.Standbys, ...volume.Copies])
   const warning = `This will delete the copies of volume ${name} on ${others}.`
-  if (others !== '') await confirmIfInteractive(world, flags, { command: 'volume forget', warning })
+  if (others !== '') await confirmVolumeLoss(given, [name], { command: 'volume forget', warning })
   await sendChange(given, 'POST /volumes/:name/forget', {
     name,
-    body: { Force: flags.has('force') },
+    body: { Force: flags.has('force') || client.acceptedLosses.includes(name) },
   })
   const home = volume.Home?.Node ?? ''
   const sentences = [

@@ -11,13 +11,14 @@ const WORDS = [
   ['no-container', 'No such container'],
   ['tls-only', 'TLS connections only'],
   ['leaves-volume', '--leave-volume '],
+  ['leaves-volume', ', which deletes no volume'],
   ['loses-data', '--accept-loss '],
   ['wrong-code', 'the code is incomplete or wrong'],
 ] as const
 
 export type Reason = (typeof WORDS)[number][0]
 
-export const REASONS: readonly Reason[] = WORDS.map(([reason]) => reason)
+export const REASONS: readonly Reason[] = [...new Set(WORDS.map(([reason]) => reason))]
 
 /** The part of a stack that a refusal is about. A service has a name or an index in the request. */
 export type Subject = {
@@ -35,6 +36,14 @@ export function findSubject(message: string): Subject {
   if (start === undefined) return {}
   const serviceIndex = index === undefined ? undefined : Number(index)
   return { service, serviceIndex, volume, fault: message.slice(start.length) }
+}
+
+/** Returns the volumes whose loss the caller would have to accept, if there are any. */
+export function findLosses(message: string): readonly string[] | undefined {
+  const names = [...message.matchAll(/--accept-loss ('[^']+'|[^\s,]+)/g)].map(([, name = '']) =>
+    name.replaceAll("'", ''),
+  )
+  return names.length === 0 ? undefined : [...new Set(names)]
 }
 
 export function findReason(message: string): Reason | undefined {

@@ -27,6 +27,7 @@ import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
 import { TASKS_MAX } from '../../rules/autoscale.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
+import { checkLosses } from '../../rules/data/accepted-losses.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
@@ -49,7 +50,7 @@ import { getSender, readFilesAuthor } from '../model/stack-settings/writers.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { listMissingVolumes } from '../model/volumes/external.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
-import { checkSwaps } from '../model/volumes/swaps.ts'
+import { listSwaps } from '../model/volumes/swaps.ts'
 import { type Change, mergeChanges } from '../store/change.ts'
 import { Draft, viewAfter } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -91,8 +92,6 @@ export function checkStackName(name: string): void {
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
   const handled = withCopies(view, given, deploy(view, given, context))
   checkAuthors(view, given, handled.changes, context)
-  const after = viewAfter(view, handled.changes)
-  checkSwaps({ before: view, after }, given.name, given.leavesVolumes)
   return handled
 }
 
@@ -146,7 +145,8 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
       checkAddedRoutes(view, draft.view, settings)
     })
   outcomes.push(...updateOtherUsers(draft, files, context.now))
-  checkResult(view, draft, faults, request)
+  const accepted = [...request.leavesVolumes, ...(context.acceptedLosses ?? [])]
+  checkResult(view, draft, faults, { name, accepted })
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   const filesAuthor =
     request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
@@ -186,7 +186,7 @@ function checkResult(
   view: View,
   draft: Draft,
   faults: DeploymentFaults,
-  request?: StackDeploy,
+  request?: { readonly name: string; readonly accepted: readonly string[] },
 ): void {
   const changed = listChanged(draft.changes)
   faults.refusals.attempt(() => checkNoCycle(draft.view, changed))
@@ -195,11 +195,11 @@ function checkResult(
       faults.attemptRoutes(service, check),
     ),
   )
-  // A swap alone is no fault of a plan, which shows it so that the user can confirm it.
+  // The gate refuses a swap alone. Beside other faults it is listed here, so that users see all at once.
   const isBounded = changed.every(({ spec }) => countSlots(spec) <= TASKS_MAX)
   if (request !== undefined && !faults.refusals.isEmpty && isBounded)
     faults.refusals.attempt(() =>
-      checkSwaps({ before: view, after: draft.view }, request.name, request.leavesVolumes),
+      checkLosses(listSwaps({ before: view, after: draft.view }, request.name), request.accepted),
     )
   faults.throwAny(draft.changes)
 }

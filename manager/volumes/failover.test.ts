@@ -160,10 +160,10 @@ describe('a removed service without a fence, on a home that is cut off', () => {
 
   test.each([false, true])('leaves the loss unknown (the home is removed: %s)', (isRemoved) => {
     const swarm = withRemovedWriter()
-    if (isRemoved) swarm.removeNode('n1')
+    if (isRemoved) swarm.accepting('data').removeNode('n1')
     swarm.pass(MINUTE_MS)
 
-    swarm.ask(PROMOTE)
+    swarm.accepting('data').ask(PROMOTE)
     swarm.pass(MINUTE_MS)
     swarm.advance(HOUR_MS)
 
@@ -204,7 +204,7 @@ test('the time without a leader counts towards max-loss, and towards the stated 
   swarm.pass(10 * MINUTE_MS)
   expect(swarm.volume().hindrance).toContain('may lack 1m21s of writes, and max-loss is 30s')
 
-  swarm.ask(PROMOTE)
+  swarm.accepting('data').ask(PROMOTE)
 
   expect(swarm.volume().outcomes[0]?.ageMs).toBeGreaterThan(MINUTE_MS + 19_000)
 })
@@ -238,7 +238,7 @@ describe('a promotion', () => {
     swarm.pass(HOUR_MS)
     const reasons = swarm.reasons('db')
 
-    const { warnings } = swarm.ask(PROMOTE)
+    const { warnings } = swarm.accepting('data').ask(PROMOTE)
 
     expect(reasons).toEqual([expect.stringContaining("'tsswarm volume promote data'")])
     expect(warnings).toEqual([expect.stringContaining('make sure that n1 is off')])
@@ -250,7 +250,7 @@ describe('a promotion', () => {
     const swarm = withDatabase({ settings: MANUAL })
     swarm.cutPower()
 
-    swarm.ask(PROMOTE)
+    swarm.accepting('data').ask(PROMOTE)
     swarm.turn('n1', 'ready')
     swarm.pass(10_000)
 
@@ -259,11 +259,11 @@ describe('a promotion', () => {
 
   test.each<[string, (swarm: ListingSwarm) => void]>([
     ['down', (swarm) => swarm.turn('n1', 'down')],
-    ['removed', (swarm) => swarm.removeNode('n1')],
+    ['removed', (swarm) => swarm.accepting('data').removeNode('n1')],
   ])('waits for the fence of a home that is %s', (_name, lose) => {
     const swarm = withDatabase({ settings: MANUAL, task: FENCED })
     lose(swarm)
-    swarm.ask(PROMOTE)
+    swarm.accepting('data').ask(PROMOTE)
     swarm.pass(36_000)
     const early = [swarm.where('db'), swarm.reasons('db')]
 
@@ -298,7 +298,7 @@ describe('a promotion', () => {
     swarm.turn('n2', 'ready')
     swarm.held.add('copy')
 
-    swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
+    swarm.accepting('data').ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
 
     expect(swarm.volume()).toMatchObject({
       nodeId: 'n2',
@@ -312,7 +312,7 @@ describe('a promotion', () => {
     swarm.pass(MINUTE_MS)
     swarm.turn('n1', 'ready')
 
-    swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
+    swarm.accepting('data').ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
 
     expect(swarm.answered.findLast(({ kind }) => kind === 'claim')).toMatchObject({
       epoch: swarm.volume().epoch,

@@ -235,7 +235,7 @@ test('a second service waits for a home that was removed, and starts on no empty
   const swarm = new ListingSwarm()
   swarm.create('tool', { on: 'n1' })
   swarm.turn('n1', 'down')
-  swarm.removeNode('n1')
+  swarm.accepting('data').removeNode('n1')
 
   swarm.create('db', { on: 'n2' })
 

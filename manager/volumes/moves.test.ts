@@ -269,7 +269,7 @@ describe('a drain', () => {
     const nodes = [volumeNode('n1'), volumeNode('n2', { rsync: false })]
     const swarm = withDatabase({}, new VolumeSwarm({ nodes }))
 
-    swarm.setAvailability('n1', 'drain')
+    swarm.accepting('data').setAvailability('n1', 'drain')
     swarm.pass(59 * MINUTE_MS)
     const before = swarm.where('db')
     swarm.pass(2 * MINUTE_MS)
@@ -286,7 +286,7 @@ describe('a drain', () => {
     const nodes = [{ ...home, description }, volumeNode('n2')]
     const swarm = withDatabase({}, new VolumeSwarm({ nodes }))
 
-    swarm.setAvailability('n1', 'drain')
+    swarm.accepting('data').setAvailability('n1', 'drain')
     swarm.pass(61 * MINUTE_MS)
 
     expect(swarm.reasons('db')).toEqual([expect.stringContaining('setting image-exchange')])

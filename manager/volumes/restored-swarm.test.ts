@@ -215,7 +215,7 @@ describe('the stated loss', () => {
     swarm.comeBack('n2', 'standby', 1)
     swarm.cutPower('n1')
 
-    swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
+    swarm.accepting('data').ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
 
     expect(swarm.volume().outcomes).toMatchObject([{ kind: 'promote', error: '', isBound: false }])
   })

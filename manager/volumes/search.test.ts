@@ -85,7 +85,7 @@ test.each(['n1', 'n3'])(
       '--copy 2',
     )
 
-    swarm.ask({ kind: 'adopt', adopt: { nodeId, empty: false, epoch: 0 } })
+    swarm.accepting('data').ask({ kind: 'adopt', adopt: { nodeId, empty: false, epoch: 0 } })
 
     expect(swarm.where('db')).toEqual([nodeId])
   },

@@ -232,7 +232,7 @@ describe('a lost home', () => {
 
   test('that was removed and has joined again is not taken for the home until a user says so', () => {
     const swarm = withDatabase()
-    swarm.removeNode('n1')
+    swarm.accepting('data').removeNode('n1')
     swarm.put(volumeNode('n4', holding('data')))
     swarm.pass(HOUR_MS)
     const reasons = swarm.reasons('db')
@@ -393,7 +393,9 @@ describe('other users of a volume', () => {
     swarm.update('web', { replicas: 3 })
     swarm.held.add('stop')
 
-    swarm.update('web', { replicas: 3, mounts: [], spec: { update: { parallelism: 1 } } })
+    swarm
+      .accepting('data')
+      .update('web', { replicas: 3, mounts: [], spec: { update: { parallelism: 1 } } })
 
     expect(
       swarm.running('web').filter(({ desiredState }) => desiredState === 'running'),

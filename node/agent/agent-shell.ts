@@ -163,6 +163,10 @@ export class AgentShell implements LoopPart {
     return this.#agent.listRunning()
   }
 
+  listSoleHomes(): readonly string[] {
+    return this.#agent.listSoleHomes()
+  }
+
   listFailingOver(): readonly string[] {
     return this.#agent.listFailingOver()
   }

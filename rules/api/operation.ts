@@ -1,6 +1,15 @@
 /** An Operation declares one request of `/tsswarm/v1`. `operations.ts` lists them all. */
 import { REASONS } from '../../lib/docker/refusals.ts'
-import { about, count, type Infer, type ObjectSchema, object, type Schema, text } from './schema.ts'
+import {
+  about,
+  count,
+  type Infer,
+  type ObjectSchema,
+  object,
+  type Schema,
+  text,
+  texts,
+} from './schema.ts'
 
 export type Operation = {
   /** The operation's name in generated client libraries. */
@@ -31,6 +40,7 @@ export const Refusal = object(
   { message: about(text, 'what is wrong, and what to do') },
   {
     reason: about(text, `a code, if the refusal is one of ${REASONS.join(', ')}`),
+    losses: about(texts, 'the volumes that the header Tsswarm-Accept-Loss must name to go on'),
     service: about(text, "the name of the stack's service that is refused"),
     serviceIndex: about(count, "that service's index in the request, in place of its name"),
     volume: about(text, "that service's volume, if it has the fault"),

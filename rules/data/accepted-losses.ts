@@ -5,9 +5,15 @@
 import { refusal } from '../../lib/errors.ts'
 
 export const LOSS_HEADER = 'Tsswarm-Accept-Loss'
+const TEXTS_MAX = 20
 
 /** `text` says what a step would do, such as "web would start without the data in volume v". */
-export type Loss = { readonly volume: string; readonly text: string }
+export type Loss = {
+  readonly volume: string
+  readonly text: string
+  /** Whether services only stop using the volume, which keeps its data. */
+  readonly isKept?: boolean
+}
 
 export function toLossHeaders(volumes: readonly string[]): Readonly<Record<string, string>> {
   return volumes.length === 0 ? {} : { [LOSS_HEADER]: volumes.map(encodeURIComponent).join(',') }
@@ -26,8 +32,24 @@ export function parseLossHeader(value: string): readonly string[] {
 /** Docker's clients show this text too, so it says that the flag belongs to `tsswarm`. */
 export function formatLosses(losses: readonly Loss[]): string {
   const texts = new Set(losses.map(({ text }) => text))
-  const flags = new Set(losses.map(({ volume }) => `--accept-loss ${volume}`))
-  return `${[...texts].join('; ')}. To go on anyway, run the tsswarm command with ${[...flags].join(' ')}`
+  const flags = new Set(losses.map(({ volume }) => `--accept-loss ${quote(volume)}`))
+  const shown = [...texts].slice(0, TEXTS_MAX)
+  if (texts.size > TEXTS_MAX) shown.push(`${texts.size - TEXTS_MAX} more losses would follow`)
+  const comfort = losses.every(({ isKept }) => isKept) ? ', which deletes no volume' : ''
+  return `${shown.join('; ')}. To go on anyway, run the tsswarm command with ${[...flags].join(' ')}${comfort}`
+}
+
+/** The name of a host's folder can have any character. */
+function quote(name: string): string {
+  return /^[\w./-]+$/.test(name) ? name : `'${name}'`
+}
+
+/** A node decides by itself whether it leaves, so that step cannot pass the managers' gate. */
+export function listLeavingLosses(volumes: readonly string[]): readonly Loss[] {
+  return volumes.map((volume) => ({
+    volume,
+    text: `only this node has the newest data of volume ${volume} (first run 'tsswarm volume move ${volume} NODE' on a manager)`,
+  }))
 }
 
 /** Throws unless the user has accepted each loss. */

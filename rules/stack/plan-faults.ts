@@ -1,5 +1,6 @@
 /** Says why the deployment that a plan describes would be refused. */
 import type { StackChanges } from '../api/stacks.ts'
+import { formatLosses } from '../data/accepted-losses.ts'
 
 type Swaps = NonNullable<StackChanges['Swaps']>
 
@@ -15,6 +16,7 @@ export function listOpenFaults(
 }
 
 export function formatSwaps(swaps: Swaps): string {
-  const flags = new Set(swaps.map(({ Volume }) => `--leave-volume ${Volume}`))
-  return `${swaps.map(({ Message }) => Message).join('; ')}: correct the file, or confirm this once with "tsswarm stack deploy ${[...flags].join(' ')}", which deletes no data`
+  return formatLosses(
+    swaps.map(({ Volume, Message }) => ({ volume: Volume, text: Message, isKept: true })),
+  )
 }

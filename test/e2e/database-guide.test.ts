@@ -134,7 +134,7 @@ test('a restore over a dead home keeps the standby, which has the rows since the
   expect(await query('select * from orders')).toBe('tea\nmilk\n')
   const status = await run('volume', 'status', 'shop_data')
   const [, copy = ''] = /copy (\d+) on h1: kept from a standby/.exec(status) ?? []
-  await run('volume', 'adopt', 'shop_data', 'h1', '--copy', copy)
+  await run('volume', 'adopt', '--yes', 'shop_data', 'h1', '--copy', copy)
 
   expect(output).toMatch(/the standby on h1 may have newer data.*kept aside/)
   expect(await query('select * from orders')).toBe('tea\nmilk\ncake\n')

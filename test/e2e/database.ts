@@ -202,7 +202,7 @@ export class Database {
     for (const name of [this.volume, ...(this.#wal ? [`${this.stack}_wal`] : [])]) {
       const { Copies } = await untilVolume(this.#cluster, name, 'to be known', Boolean)
       if (asList(Copies).some(({ Reason }) => Reason !== 'unfinished'))
-        await this.tsswarm('volume', 'discard', name)
+        await this.tsswarm('volume', 'discard', '--yes', name)
       await untilVolume(this.#cluster, name, 'to have one copy', ({ Copies }) => !asList(Copies)[0])
     }
   }

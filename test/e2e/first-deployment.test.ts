@@ -96,7 +96,7 @@ test('a healthy first deployment says what it reserves, and raises no alarm', LO
 test('a mistyped volume is refused', async () => {
   const { exitCode, stderr } = await deploy('shop', FILE.replace('shop-data', 'shop-dta'))
 
-  expect([exitCode, stderr]).toEqual([1, expect.stringContaining('--leave-volume shop-data')])
+  expect([exitCode, stderr]).toEqual([1, expect.stringContaining('--accept-loss shop-data')])
 })
 
 test('the same file serves a preview, which takes its data and its image along', LONG, async () => {

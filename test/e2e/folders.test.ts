@@ -147,7 +147,13 @@ test('one command moves a folder of a host into a volume', async () => {
   await deploy('old', old)
   const [task] = await cluster.untilRunning(cluster.host(1), 'old_app', 1)
 
-  const [code, output] = await run('volume', 'import', 'old_data', `${task?.nodeId}:${folder}`)
+  const [code, output] = await run(
+    'volume',
+    'import',
+    '--yes',
+    'old_data',
+    `${task?.nodeId}:${folder}`,
+  )
 
   expect(code, output).toBe(0)
   expect(await deploy('old', old)).toEqual([0, expect.stringContaining('nothing has changed')])

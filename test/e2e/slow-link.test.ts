@@ -17,7 +17,7 @@ test('a volume moves over a link of 1 Mbit/s', async () => {
   await mustTsswarm(home, 'volume', 'create', 'data')
   writeFileSync(fileOn(home), data)
   await expect
-    .poll(() => mustTsswarm(manager, 'volume', 'adopt', 'data', home.name))
+    .poll(() => mustTsswarm(manager, 'volume', 'adopt', '--yes', 'data', home.name))
     .toContain('data')
   execFileSync(
     'tc',

@@ -64,7 +64,7 @@ test('a task is rejected if its bind has no source', async () => {
 test('a volume is removed from its home only when no service mounts it', async () => {
   const run = (command: string): Promise<string> => mustTsswarm(host, ...command.split(' '))
   await run(`service create -d --name idle --replicas 0 --mount src=kept,dst=/data ${IMAGE}`)
-  await run(`volume adopt kept ${host.name} --empty`)
+  await run(`volume adopt --yes kept ${host.name} --empty`)
   await expect.poll(() => run('volume ls -q')).toContain('kept')
 
   await expect(run('volume rm kept')).rejects.toThrow('a service mounts volume kept')
@@ -87,9 +87,9 @@ test('a removed volume keeps its files until they are discarded', async () => {
   }
 
   await remove()
-  await run(`volume adopt kept ${host.name}`)
+  await run(`volume adopt --yes kept ${host.name}`)
   expect(await run(`volume look kept ${host.name} note -o -`)).toContain('mine')
-  await run(await remove())
+  await run(`${await remove()} --yes`)
 
   await expect.poll(() => run('volume status -q')).not.toContain('kept')
 })

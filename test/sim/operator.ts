@@ -7,6 +7,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { localCaller } from '../../manager/manager.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
+import { listAllLosses } from './all-losses.ts'
 import { type Call, creationOf } from './checkers/history.ts'
 import { findVoters } from './core.ts'
 import type { SimNode } from './sim-node.ts'
@@ -141,7 +142,8 @@ function ask(
   body: NonNullable<WriteRequest['body']>,
   done: () => void = () => undefined,
 ): void {
-  world.anyManager()?.write({ caller: localCaller, body }, false, (outcome) => {
+  const acceptedLosses = listAllLosses(world)
+  world.anyManager()?.write({ caller: localCaller, body, acceptedLosses }, false, (outcome) => {
     if (!(outcome instanceof SwarmError)) done()
   })
 }

@@ -15,11 +15,31 @@ export const isSignedOut = signal(false)
 
 export class ApiError extends Error {
   /** @param {Refusal} refusal @param {number} status */
-  constructor({ message, line, reason }, status) {
+  constructor({ message, line, reason, losses = [] }, status) {
     super(message)
+    this.losses = losses
     this.line = line
     this.reason = reason
     this.status = status
+  }
+}
+
+/** The volumes that each running action has given up. @type {Set<readonly string[]>} */
+const acceptances = new Set()
+
+/**
+ * Lets the writes of an action accept the loss of these volumes, until the action ends or its dialog
+ * closes. A dialog is modal, so no other action runs meanwhile.
+ * @param {readonly string[]} volumes @param {AbortSignal} closing @param {() => Promise<unknown>} action
+ */
+export async function withLosses(volumes, closing, action) {
+  const end = () => acceptances.delete(volumes)
+  acceptances.add(volumes)
+  closing.addEventListener('abort', end)
+  try {
+    return await action()
+  } finally {
+    end()
   }
 }
 
@@ -37,12 +57,17 @@ export function isRefusal(error) {
 export async function send(request, { body, signal, node, token } = {}) {
   const [method = '', path = ''] = request.split(' ')
   const own = authorization()
+  const acceptedLosses = [...acceptances].flat()
   const response = await fetch(path, {
     method,
     headers: {
       ...(token === undefined ? own : { Authorization: `Bearer ${token.trim()}` }),
       ...(body !== undefined && { 'Content-Type': 'application/json' }),
       ...(node !== undefined && { 'Tsswarm-Node': node }),
+      ...(method !== 'GET' &&
+        acceptedLosses.length > 0 && {
+          'Tsswarm-Accept-Loss': acceptedLosses.map(encodeURIComponent).join(','),
+        }),
     },
     body: body === undefined ? null : JSON.stringify(body),
     signal: signal ?? null,

@@ -69,7 +69,7 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
     '-c',
     'compose.yaml',
     ...(isPruning ? ['--prune'] : []),
-    ...LeaveVolumes.flatMap((volume) => ['--leave-volume', volume]),
+    ...LeaveVolumes.flatMap((volume) => ['--accept-loss', volume]),
     name || 'NAME',
   ]
   return html`

@@ -1,6 +1,6 @@
 /** The buttons that move a volume, back it up, promote its standby, and cancel its operation. */
 import { useState } from 'preact/hooks'
-import { call } from '../data/api.js'
+import { call, withLosses } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { nameOfNode, sortByName } from '../model/cluster-state.js'
@@ -95,11 +95,12 @@ function PromoteDialog({ state, volume, onClose }) {
     Mirror?.State === 'in-sync' ? 'only writes that were not synced' : 'all later writes'
   const lost = Loss ? `at most the last ${Loss} of the writes on ${home}` : unknown
   // A move fails if the home goes down now, where a promotion would lose writes unannounced.
-  const run = () =>
-    change(`POST /volumes/:name/${isUp ? 'move' : 'promote'}`, {
-      name: volume.Name,
-      body: { Node: node },
-    })
+  const input = { name: volume.Name, body: { Node: node } }
+  /** The dialog states the loss, so its button accepts it. @param {AbortSignal} closed */
+  const run = (closed) =>
+    isUp
+      ? change('POST /volumes/:name/move', input)
+      : withLosses([volume.Name], closed, () => change('POST /volumes/:name/promote', input))
   return html`
     <${ActionDialog} title=${`Promote the second copy of ${volume.Name}`} verb="Promote" isDestructive=${!isUp} words=${['volume', 'promote', volume.Name, nameOfNode(state, node)]} ...${{ run, onClose }}>
       <${Select} label="Second copy" value=${node} onValue=${setNode} options=${copies.map(({ NodeID, Node }) => [NodeID, Node])} />

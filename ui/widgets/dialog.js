@@ -1,8 +1,9 @@
 /** Modal dialogs. The browser keeps the focus inside them, and closes them on Escape. */
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { messageOf } from '../data/api.js'
+import { ApiError, messageOf, withLosses } from '../data/api.js'
 import { html } from '../html.js'
 import { Command, ErrorBox } from './basics.js'
+import { Checkbox } from './fields.js'
 
 /** @import { ComponentChildren } from 'preact' */
 /**
@@ -28,7 +29,7 @@ export function Dialog({ onClose, children, ...rest }) {
 
 /**
  * Asks the user to confirm an action, and shows the equivalent `tsswarm` command. If `run` fails,
- * the dialog stays open and shows the error.
+ * the dialog stays open and shows the error. If that is a loss of data, the user can accept it.
  * @param {object} props
  * @param {string} props.title
  * @param {string} props.verb the text of the button that runs the action
@@ -41,6 +42,9 @@ export function Dialog({ onClose, children, ...rest }) {
 export function ActionDialog({ title, verb, words, isDestructive, run, onClose, children }) {
   const [{ isBusy, error }, setProgress] = useState({ isBusy: false, error: '' })
   const [step, setStep] = useState('')
+  const [losses, setLosses] = useState(/** @type {readonly string[]} */ ([]))
+  const [isAccepted, setAccepted] = useState(false)
+  const accepted = isAccepted ? losses : []
   const [closing] = useState(() => new AbortController())
   useEffect(() => () => closing.abort(), [])
   const titleId = useId()
@@ -50,8 +54,14 @@ export function ActionDialog({ title, verb, words, isDestructive, run, onClose, 
     if (isBusy || run === undefined) return
     setProgress({ isBusy: true, error: '' })
     setStep('')
-    run(closing.signal, setStep).then(onClose, (failure) =>
-      setProgress({ isBusy: false, error: messageOf(failure) }),
+    withLosses(accepted, closing.signal, () => run(closing.signal, setStep)).then(
+      onClose,
+      (failure) => {
+        setProgress({ isBusy: false, error: messageOf(failure) })
+        if (!(failure instanceof ApiError) || failure.losses.length === 0) return
+        setLosses([...accepted, ...failure.losses])
+        setAccepted(false)
+      },
     )
   }
   return html`
@@ -59,10 +69,11 @@ export function ActionDialog({ title, verb, words, isDestructive, run, onClose, 
       <form onSubmit=${submit}>
         <h2 id=${titleId}>${title}</h2>
         ${children}
-        ${words && html`<${Command} words=${words} />`}
+        ${words && html`<${Command} words=${[...words, ...accepted.flatMap((name) => ['--accept-loss', name])]} />`}
         <footer>
           ${isBusy && step && html`<p class="box starting" role="status">${step}</p>`}
           <${ErrorBox} error=${error} />
+          ${losses.length > 0 && html`<${Checkbox} label=${`Accept this for ${losses.join(', ')}`} isOn=${isAccepted} onValue=${setAccepted} />`}
           <div class="row end">
             <button type="button" autofocus=${isDestructive} onClick=${onClose}>Cancel</button>
             <button class=${isDestructive ? 'danger' : 'primary'} aria-disabled=${isBusy || run === undefined}>${isBusy ? 'Working…' : verb}</button>

@@ -9,6 +9,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { WriteReply } from '../../../proto/gen/control.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyNodeSpec } from '../../../proto/gen/specs.ts'
+import { listAcceptedLosses } from '../../access/accepted-losses.ts'
 import {
   checkValues,
   findObject,
@@ -98,7 +99,7 @@ async function updateNode(api: Api, ask: ApiRequest): Promise<Answer> {
 async function removeNode(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = findNode(await readView(api, ask), ask.params['id'] ?? '')
   const force = isSet(ask.query, 'force')
-  if (force) await vacateNode(api.backend, id)
+  if (force) await vacateNode(api.backend, id, listAcceptedLosses(ask))
   return answer(ask, await api.backend.write({ kind: 'nodeRemove', nodeRemove: { id, force } }))
 }
 

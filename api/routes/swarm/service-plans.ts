@@ -6,6 +6,7 @@
 import { listDivisions } from '../../../manager/model/claims/divisions.ts'
 import { planServices } from '../../../manager/requests/stacks.ts'
 import { emptyServiceUpdate } from '../../../proto/gen/control.ts'
+import { listSwapWarnings } from '../../access/accepted-losses.ts'
 import type { Route } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
@@ -74,6 +75,7 @@ export const servicePlanRoutes: readonly Route[] = [
         Name: spec?.annotations?.name ?? '',
         Changes: describePlan(view, plan, later),
         Warnings: [
+          ...listSwapWarnings(ask, view, changes),
           ...(reply.warnings ?? []),
           ...listDivisions(view, ask.caller, changes),
           ...Warnings,

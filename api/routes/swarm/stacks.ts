@@ -19,6 +19,7 @@ import {
   type StackRollback,
 } from '../../../proto/gen/control.ts'
 import type { Input } from '../../../rules/api/operations.ts'
+import { listSwapWarnings } from '../../access/accepted-losses.ts'
 import { type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
@@ -109,7 +110,11 @@ export const stackRoutes: readonly Route[] = [
         Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
         Changes: describePlan(view, plan, later),
         ...data,
-        Warnings: [...listDivisions(view, ask.caller, plan.changes), ...data.Warnings],
+        Warnings: [
+          ...listSwapWarnings(ask, view, plan.changes),
+          ...listDivisions(view, ask.caller, plan.changes),
+          ...data.Warnings,
+        ],
       }
     })
     return withRefusal(api, { kind: 'stackRollback', stackRollback: request }, described)

@@ -11,6 +11,7 @@ import { checkPools } from '../../../manager/requests/validate-pools.ts'
 import type { Cluster, NextRoot } from '../../../proto/gen/objects.ts'
 import type { ClusterSpec } from '../../../proto/gen/specs.ts'
 import type { Reply } from '../../../rules/api/operations.ts'
+import { listAcceptedLosses } from '../../access/accepted-losses.ts'
 import type { LocalNode } from '../../backend.ts'
 import { getKnownVersion, getVersion, isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
@@ -88,8 +89,9 @@ async function reconnect(
 
 async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const force = isSet(ask.query, 'force')
+  const losses = listAcceptedLosses(ask)
   if (!force) refuseLeavingManager(api.backend.local())
-  await api.backend.leave({ force })
+  await api.backend.leave({ force, ...(losses[0] && { losses }) })
   return done()
 }
 

@@ -85,7 +85,7 @@ export async function withProjectFiles(
   const messages: string[] = []
   const warn = (line: string): void => void messages.push(line)
   const planned = await Promise.allSettled(
-    volumes.map((each) => planUpload(each, context, { isPreview, warn })),
+    volumes.map((each) => planUpload(each, context, { isPreview, warn, client })),
   )
   const bySource = Map.groupBy(open, ({ source }) => source)
   const [decided, uploads] = runOrRefuse(

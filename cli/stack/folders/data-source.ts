@@ -58,6 +58,11 @@ export function hasDataFiles({ path, entries }: FolderListing): boolean {
   return entries.some(({ name }) => DATA_FILE.test(name || path))
 }
 
+export function hasDatabase({ path, entries }: FolderListing): boolean {
+  const isOther = (name: string): boolean => /(?:\.log|acme\.json)$/.test(name)
+  return entries.some(({ name }) => DATA_FILE.test(name || path) && !isOther(name || path))
+}
+
 export function hasDataFile(source: string, { files }: Source): boolean {
   return files.some(({ path }) => DATA_FILE.test(path || source))
 }

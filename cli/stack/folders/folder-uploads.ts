@@ -6,7 +6,9 @@ import { messageOf, SwarmError } from '../../../lib/errors.ts'
 import { listFolder } from '../../../lib/io/folder-listing.ts'
 import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
+import { formatLosses } from '../../../rules/data/accepted-losses.ts'
 import type { StackContext } from '../../../rules/stack/mapping.ts'
+import type { Client } from '../../client.ts'
 import {
   type CommandContext,
   compareFolder,
@@ -16,16 +18,21 @@ import {
 } from '../../volume/upload.ts'
 import { awaitOperation } from '../../volume/wait.ts'
 import { isGlobal, MOUNTS } from './binds.ts'
-import { hasDataFiles, isBare, isOwnWork } from './data-source.ts'
+import { hasDatabase, hasDataFiles, isBare, isOwnWork } from './data-source.ts'
 import { type FolderVolume, mayCreate } from './folder-volumes.ts'
 
 export type FolderUpload = Upload & { readonly name: string }
+
+type Planning = Pick<CommandContext, 'client'> & {
+  readonly isPreview: boolean
+  readonly warn: (line: string) => void
+}
 
 /** Says what becomes of the folder. Returns its upload if one is due, and throws if it is refused. */
 export async function planUpload(
   volume: FolderVolume,
   { project, repository }: StackContext,
-  { isPreview, warn }: { readonly isPreview: boolean; readonly warn: (line: string) => void },
+  { isPreview, warn, client }: Planning,
 ): Promise<FolderUpload | undefined> {
   const { name, status, glance, shown, source, binds } = volume
   const [first] = binds
@@ -40,7 +47,7 @@ export async function planUpload(
     )
   if (status !== undefined && !isUnfilled(status)) {
     say(`is kept in volume ${name}`)
-    const news = isPreview ? undefined : await describeChange(volume, status)
+    const news = isPreview ? undefined : await describeChange(volume, status, client)
     if (news !== undefined) warn(news)
     return undefined
   }
@@ -78,28 +85,24 @@ export async function planUpload(
   }
 }
 
-/** Uploads the folders. `services` are the specs that will mount their volumes. */
-export async function uploadFolders(
+/** Uploads a folder. `services` are the specs that will mount its volume. */
+export async function uploadFolder(
   given: CommandContext,
-  uploads: readonly FolderUpload[],
+  upload: FolderUpload,
   services: readonly Json[],
 ): Promise<void> {
   const { flags, world } = given
-  for (const upload of uploads) {
-    const { name, shown } = upload
-    try {
-      const id = await sendUpload(given, upload, { name, body: describeUsers(name, services) })
-      const result = await awaitOperation(given, { name, id })
-      if (!flags.has('json')) world.print(result)
-    } catch (cause) {
-      const reason = messageOf(cause)
-      const code = cause instanceof SwarmError ? cause.code : 'unknown'
-      throw new SwarmError(
-        code,
-        `${shown} was not uploaded, and no service has changed: ${reason}`,
-        { cause },
-      )
-    }
+  const { name, shown } = upload
+  try {
+    const id = await sendUpload(given, upload, { name, body: describeUsers(name, services) })
+    const result = await awaitOperation(given, { name, id })
+    if (!flags.has('json')) world.print(result)
+  } catch (cause) {
+    const reason = messageOf(cause)
+    const code = cause instanceof SwarmError ? cause.code : 'unknown'
+    throw new SwarmError(code, `${shown} was not uploaded, and no service has changed: ${reason}`, {
+      cause,
+    })
   }
 }
 
@@ -115,9 +118,11 @@ function isUnfilled({ State, Nodes, Outcomes }: VolumeStatus): boolean {
   return State === 'new' && Nodes.length === 0
 }
 
+/** Throws if the folder's database may be the live one, because no service has gone on with its upload. */
 async function describeChange(
-  { name, shown, source, glance }: FolderVolume,
-  { Imported }: VolumeStatus,
+  { name, shown, source, glance, binds }: FolderVolume,
+  { Imported, Users }: VolumeStatus,
+  client: Client,
 ): Promise<string | undefined> {
   if (isBare(glance) || Imported?.Folder) return undefined
   const listing = await listFolder(source).catch(messageOf)
@@ -125,11 +130,25 @@ async function describeChange(
     return `note: ${shown} could not be compared with its upload, and volume ${name} stays as it is: ${listing}`
   const state = compareFolder(listing, Imported?.Fingerprint ?? '')
   if (state === 'same') return undefined
+  const isOpen = Imported && hasDatabase(listing) && !client.acceptedLosses.includes(name)
+  if (isOpen && binds[0] && !(await isInService(client, Users))) {
+    const text = `has a database that has changed since its upload, and the services would start without those changes (to upload it again, run 'tsswarm volume import --replace ${name} ${shown}')`
+    throw binds[0].refuse(formatLosses([{ volume: name, text }]))
+  }
   const what =
     state === 'changed'
       ? `warning: ${shown} has changed since its upload`
       : `${Imported ? 'note' : 'warning'}: ${shown} has files that were not uploaded`
   return `${what}, and volume ${name} stays as it is: if the services only read the folder, add :ro; to replace their data with it, run 'tsswarm volume import --replace ${name} ${shown}'`
+}
+
+/** A stack whose deployments have all failed has not taken over from the old system. */
+async function isInService(client: Client, users: VolumeStatus['Users']): Promise<boolean> {
+  for (const name of new Set(users.map(({ Stack }) => Stack))) {
+    const history = name ? await client.ask('GET /stacks/:name/history', { name }) : []
+    if (history.length === 0 || history.some(({ Result }) => Result !== 'failed')) return true
+  }
+  return false
 }
 
 /** Returns the volumes and the constraints of all services that will have the same home. */

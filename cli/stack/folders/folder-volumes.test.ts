@@ -194,6 +194,23 @@ test('a folder is uploaded once with its modes and links, and a later change get
   expect(mountsOf()).toEqual(['shop_dir.db:/x'])
 })
 
+test('a database that has changed since an upload that no service uses is refused', async () => {
+  await start({ 'data/app.db': 'monday' })
+  await deploy({ web: './data:/d' })
+  await run('stack', 'rm', 'shop')
+  swarm.write({ 'data/app.db': 'monday friday' })
+
+  const refused = await deploy({ web: './data:/d' })
+
+  expect([refused.code, swarm.view().services.size]).toEqual([1, 0])
+  expect(refused.err).toMatch(
+    /has changed since its upload.*--replace.*--accept-loss shop_dir.data/,
+  )
+  expect(await deploy({ web: './data:/d' }, '--accept-loss', 'shop_dir.data')).toMatchObject({
+    code: 0,
+  })
+})
+
 test('a folder that cannot be listed any more gets a note', async () => {
   await start({ 'db/PG_VERSION': '17' })
   await deploy({ web: './db:/x' })
@@ -343,7 +360,7 @@ test('a stack stays on the volume into which a folder of a host was moved', asyn
   const [nodeId = ''] = swarm.listNodeIds('web')
   const moved = await runCli(
     swarm.cli.host,
-    ['volume', 'import', 'shop_data', `${nodeId}:/srv/data/`],
+    ['volume', 'import', '--yes', 'shop_data', `${nodeId}:/srv/data/`],
     {
       onSleep: () => reportJobs(swarm.cli.backend),
     },
@@ -364,7 +381,7 @@ test('the services start again with their folder if its copy fails', async () =>
   const [nodeId = ''] = swarm.listNodeIds('web')
   const { err } = await runCli(
     swarm.cli.host,
-    ['volume', 'import', 'shop_data', `${nodeId}:/srv/data`],
+    ['volume', 'import', '--yes', 'shop_data', `${nodeId}:/srv/data`],
     {
       onSleep: () =>
         reportJobs(swarm.cli.backend, () => ({ state: 'failed', error: 'the disk is full' })),
@@ -408,7 +425,7 @@ test.each([
 
     const { err } = await runCli(
       swarm.cli.host,
-      ['volume', 'import', 'shop_data', 'h1:/srv/data'],
+      ['volume', 'import', '--yes', 'shop_data', 'h1:/srv/data'],
       {
         onSleep: () => reportJobs(backend, end === 'failed' ? fail : undefined),
       },

@@ -19,6 +19,7 @@ import { getState } from '../task.ts'
 import { listWrittenMounts, rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
 import { withKeptFence } from '../volumes/kept-fence.ts'
+import { findUndoSwap } from '../volumes/swaps.ts'
 import { getFormerSpec, isRestorable } from './former-specs.ts'
 import { isOneTime, runsAgain } from './one-time.ts'
 import { isOwnFailure, type Moment } from './result.ts'
@@ -30,7 +31,7 @@ export type Undo = {
   readonly notes: readonly string[]
 }
 
-/** `culpritId` is the service that has failed, or ''. It is always restored. */
+/** `culpritId` is the service that has failed, or ''. Only its data can keep it from going back. */
 export function planUndo(view: View, name: string, number: number, culpritId: string): Undo {
   const revisions = listRevisions(view, name)
   const target = revisions.find(({ revision }) => revision === number)
@@ -41,8 +42,15 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const kept = services.filter(
     (each) => each.id !== culpritId && isUpgraded(view, each, formerOf(each)),
   )
+  const swaps = new Map(
+    services.flatMap((each) => {
+      const swap = findUndoSwap(view, each, formerOf(each))
+      return swap === undefined ? [] : [[each, swap] as const]
+    }),
+  )
+  const staying = [...kept, ...swaps.keys()]
   const specs = target.services.map(
-    (spec) => kept.find((each) => nameOfSpec(each.spec) === nameOfSpec(spec))?.spec ?? spec,
+    (spec) => staying.find((each) => nameOfSpec(each.spec) === nameOfSpec(spec))?.spec ?? spec,
   )
   const after = withServices(view, target, specs)
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
@@ -54,6 +62,9 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const guarded = planKeptLogins(after, name, number)
   const notes = [
     ...guarded.notes,
+    ...[...swaps].map(
+      ([{ spec }, { text }]) => `service ${nameOfSpec(spec)} keeps its version, or else ${text}`,
+    ),
     ...jobs.map(({ spec }) => `job ${nameOfSpec(spec)} has run, and its changes to the data stay`),
     ...kept.map(
       ({ spec }) =>
@@ -100,6 +111,8 @@ function findRollbackBlocker(view: View, service: Service): string | undefined {
   // undo an unrelated change, such as scaling.
   if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
     return 'has the same tasks'
+  const swap = findUndoSwap(view, service, previousSpec)
+  if (swap !== undefined) return `has other data: ${swap.text}`
   if (runsAgain(view, service, previousSpec)) return 'would run again'
   const missing = (['secret', 'config'] as const).flatMap((kind) =>
     listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),

@@ -69,7 +69,7 @@ test('a service waits for a host that is down, and says what to do', () => {
 test('a drain stops the service until its host is active again', () => {
   const swarm = start()
   const tied = listTiedServices(swarm.view, 'n3')
-  swarm.setAvailability('n3', 'drain')
+  swarm.accepting('/srv/shop').setAvailability('n3', 'drain')
   swarm.pass(60_000)
   const drained = [swarm.where('web'), swarm.reasons('web')]
   swarm.setAvailability('n3', 'active')

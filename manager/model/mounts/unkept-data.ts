@@ -4,7 +4,7 @@
  * successor gets a volume (`kept-volumes.ts`), but that is empty unless a user has filled it.
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
-import { checkLosses, type Loss } from '../../../rules/data/accepted-losses.ts'
+import type { Loss } from '../../../rules/data/accepted-losses.ts'
 import { listUnkeptPaths } from '../../../rules/data/image-volumes.ts'
 import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
@@ -15,16 +15,7 @@ import { findStackName } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { nameInSlot, nameKeptSource } from './kept-volumes.ts'
 
-/** Throws unless the user has accepted each loss. */
-export function checkUnkeptData(
-  view: View,
-  changes: readonly Change[],
-  accepted: readonly string[] | undefined,
-): void {
-  checkLosses(listUnkeptLosses(view, changes), accepted)
-}
-
-function listUnkeptLosses(view: View, changes: readonly Change[]): readonly Loss[] {
+export function listUnkeptLosses(view: View, changes: readonly Change[]): readonly Loss[] {
   return changes.flatMap((change) => {
     if (change.table !== 'services' || change.kind !== 'update') return []
     const [before, after] = [view.services.get(change.object.id), change.object]

@@ -1,19 +1,32 @@
 /**
- * Finds the volumes whose data a deployment would take from a service, as a mistyped name does
- * (docs/stack-data.md). The user must confirm each of them.
+ * Finds the volumes whose data a change of services would take from them, as a mistyped name or a
+ * rollback does (docs/stack-data.md). `manager/loss-gate.ts` refuses those that nobody has accepted.
  */
-import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { refusal } from '../../../lib/errors.ts'
+import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
-import { nameOf } from '../../../proto/object-name.ts'
-import { formatSwaps } from '../../../rules/stack/plan-faults.ts'
+import type { Mount, ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { nameOf, nameOfSpec } from '../../../proto/object-name.ts'
+import type { Loss } from '../../../rules/data/accepted-losses.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
+import { type Change, changedId } from '../../store/change.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
+import { isOwnFailure } from '../history/result.ts'
+import { withFormerKept } from '../mounts/kept-volumes.ts'
 import { findPreview, listServiceMounts } from '../stack-settings/previews.ts'
-import { findStackName, listStackServices, listTombstones } from '../stacks.ts'
+import {
+  findStackName,
+  isSameSpec,
+  listRevisions,
+  listStackServices,
+  listTombstones,
+} from '../stacks.ts'
 import { findDeclaration, findNodeVolume, findVolume, listUserServices } from './homes.ts'
 
-export type Swap = { readonly volume: string; readonly text: string }
+/** `left` is the mount that a service gives up. It is absent if the data in its place is empty. */
+export type Swap = Loss & { readonly left?: Use | undefined }
 
 type Views = Readonly<Record<'before' | 'after', View>>
 type Use = VolumeMount & {
@@ -21,26 +34,112 @@ type Use = VolumeMount & {
   readonly target: string
   readonly part: string
 }
+type Pair = Readonly<Record<'was' | 'is', readonly Service[]>>
 
-/** Throws unless the user has confirmed each swap with the name of the volume that it leaves. */
-export function checkSwaps(views: Views, stack: string, confirmed: readonly string[]): void {
-  const open = listSwaps(views, stack).filter(({ volume }) => !confirmed.includes(volume))
-  if (open.length > 0) throw refusal(formatSwaps(open.map(swapToJson)), 'failed-precondition')
-}
+const OUTDATED = 'which lacks what the service has written since it left that'
+const KEPT_NAME = /-[\da-f]{8}-\d+$/
+const EMPTY = 'which is new and empty'
 
 export function swapToJson({ volume, text }: Swap): { Volume: string; Message: string } {
   return { Volume: volume, Message: text }
 }
 
-export function listSwaps({ before, after }: Views, stack: string): readonly Swap[] {
-  if (findPreview(after, stack) !== undefined) return []
-  const [was, is] = [listUses(before, stack), listUses(after, stack)]
+/** Returns the swaps of a deployment, which states all services of its stack at once. */
+export function listSwaps(views: Views, stack: string): readonly Swap[] {
+  if (findPreview(views.after, stack) !== undefined) return []
+  const abandoned = listAbandoned(views, stack).map((volume) =>
+    newSwap(
+      volume,
+      `stack ${stack} would start with a new volume, and without the data in volume ${volume}`,
+    ),
+  )
+  const uses = listUses(listStackServices(views.after, stack))
+  const parts = listSwappedParts(views.before, stack, uses)
+  return unique([...listStackSwaps(views, stack), ...abandoned, ...parts])
+}
+
+/** Returns the swaps of any other write. It costs little unless the mounts of a service change. */
+export function listChangedSwaps(before: View, changes: readonly Change[]): readonly Swap[] {
+  const changed = changes.flatMap((change) => {
+    if (change.table !== 'services' || change.kind === 'remove') return []
+    const was = before.services.get(changedId(change))
+    return isEqual(mountsOf(was?.spec), mountsOf(change.object.spec)) ? [] : change.object.id
+  })
+  if (changed.length === 0) return []
+  const views = { before, after: viewAfter(before, changes) }
+  const services = [...new Set(changed)].flatMap((id) => views.after.services.get(id) ?? [])
+  const swaps = [...Map.groupBy(services, findStackName)].flatMap(([stack, group]) => {
+    if (stack !== undefined && findPreview(views.after, stack) !== undefined) return []
+    // A service that joins or leaves a stack is no part of it on one side.
+    const single = group.flatMap((is) => {
+      const was = before.services.get(is.id)
+      if (was === undefined) return listPredecessors(before, is)
+      const isInside = stack !== undefined && findStackName(was) === stack
+      return isInside ? [] : compare(views, { was: [was], is: [is] })
+    })
+    return stack === undefined ? single : [...listStackSwaps(views, stack), ...single]
+  })
+  return unique(swaps)
+}
+
+/** Returns what an automatic rollback to this spec would take from the service's users. */
+export function findUndoSwap(
+  view: View,
+  service: Service,
+  former: ServiceSpec | undefined,
+): Swap | undefined {
+  if (former === undefined || service.spec === undefined) return undefined
+  const spec = withFormerKept(service.spec, former)
+  const change = { kind: 'update', table: 'services', object: { ...service, spec } } as const
+  return listChangedSwaps(view, [change]).find((swap) => !isOfFailure(view, swap))
+}
+
+/**
+ * Returns whether only failed changes have used the volume that a swap leaves. An automatic rollback
+ * may then return to the data that the service had before them.
+ */
+export function isOfFailure(view: View, { left }: Swap): boolean {
+  if (left === undefined) return false
+  const { service, source, part, target } = left
+  for (const { number, spec: stored, result } of service.history.slice(1)) {
+    const spec = number === service.previousSpecVersion ? service.previousSpec : stored
+    const isMounted = mountsOf(spec).some(
+      (each) => each.source === source && each.volumeSubpath === part && each.target === target,
+    )
+    if (spec !== undefined && !isMounted) break
+    if (result === 'succeeded') return false
+  }
+  // The rollback of a stack can reach behind a deployment whose change to this service has worked.
+  const [failed, former] = listRevisions(view, findStackName(service) ?? '')
+  const isOlder =
+    failed?.verification?.state === 'failed' &&
+    former?.services.some((spec) => isSameSpec(spec, service.spec)) === true
+  return (
+    !isOlder ||
+    [...view.tasks.by('service', service.id)].every(
+      (task) =>
+        task.runningClusterMs === 0 ||
+        isOwnFailure(task) ||
+        !isEqual(task.spec?.container?.mounts, mountsOf(service.spec)),
+    )
+  )
+}
+
+function listStackSwaps(views: Views, stack: string): readonly Swap[] {
+  const [was, is] = [listStackServices(views.before, stack), listStackServices(views.after, stack)]
+  return compare(views, { was, is })
+}
+
+function compare({ before, after }: Views, services: Pair): readonly Swap[] {
+  const [was, is] = [listUses(services.was), listUses(services.is)]
   const [formerNames, names] = [was, is].map((uses) => new Set(uses.map(({ name }) => name)))
+  const ids = new Set(services.is.map(({ id }) => id))
   const byService = Map.groupBy(is, ({ service }) => service.id)
   const ofNewServices = is.filter(({ service }) => !before.services.get(service.id))
-  const swaps = was.flatMap((old): readonly Swap[] => {
+  return was.flatMap((old): readonly Swap[] => {
     const { name, source, target, isWritable, isMovable } = old
     const service = after.services.get(old.service.id)
+    if (service !== undefined && !ids.has(service.id)) return []
     const uses = service ? (byService.get(service.id) ?? []) : ofNewServices
     const successor = uses.find((use) => use.target === target)
     if (
@@ -50,7 +149,7 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
       existsAnywhere(before, name)
     ) {
       const text = `${nameOf(successor.service)} would swap the folder ${old.part || '.'} of volume ${name} for ${successor.part || '.'}`
-      return [{ volume: name, text }]
+      return [newSwap(name, text, old)]
     }
     // Fewer replicas leave the volumes of their slots, but change no mount.
     if (!isWritable || !isMovable || successor?.source === source) return []
@@ -61,21 +160,37 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
     const isGained = (use: Use): boolean => use.isWritable && !formerNames?.has(use.name)
     const next = successor ?? (service && isLeft ? uses.find(isGained) : undefined)
     if (next === undefined) {
-      const mounts = service?.spec?.task?.container?.mounts
-      const isDropped = mounts?.every((each) => each.target !== target || each.type !== 'bind')
+      const bind = mountsOf(service?.spec).find((it) => it.target === target && it.type === 'bind')
+      if (bind !== undefined && wasMounted(before, old.service, bind.source)) {
+        const text = `${nameOf(service)} would swap volume ${name} for the folder ${bind.source}, ${OUTDATED} folder`
+        return [newSwap(name, text, old)]
+      }
       const text = `${nameOf(service)} would start without the data in volume ${name}`
-      return isDropped && isLeft ? [{ volume: name, text }] : []
+      return service && bind === undefined && isLeft ? [newSwap(name, text, old)] : []
     }
-    const flaw = (service || isLeft) && describeSuccessor(before, stack, next)
+    const flaw = (service || isLeft) && describeSuccessor(before, old, next)
     const text = `${nameOf(next.service)} would swap volume ${name} for ${next.name}, ${flaw}`
-    return flaw ? [{ volume: name, text }] : []
+    const isEmpty = next.isMovable && !existsAnywhere(before, next.name)
+    return flaw ? [newSwap(name, text, isEmpty ? undefined : old)] : []
   })
-  const abandoned = listAbandoned({ before, after }, stack).map((volume) => ({
-    volume,
-    text: `stack ${stack} would start with a new volume, and without the data in volume ${volume}`,
-  }))
-  const all = [...swaps, ...abandoned, ...listSwappedParts(before, stack, is)]
-  return [...new Map(all.map((swap) => [swap.text, swap])).values()]
+}
+
+/**
+ * Docker's client creates the services of a stack one by one, so a later one may still mount an unused
+ * volume. A volume keeps the labels of its user, whose image shows which service it has belonged to.
+ */
+function listPredecessors(before: View, service: Service): readonly Swap[] {
+  const image = service.spec?.annotations?.labels.get(STACK_IMAGE_LABEL)
+  const written = listUses([service]).filter((use) => use.isWritable && use.isMovable)
+  if (!image || !written[0] || written.some(({ name }) => existsAnywhere(before, name))) return []
+  return listStackVolumes(before, findStackName(service) ?? '')
+    .filter(({ labels, users }) => users.length === 0 && labels.get(STACK_IMAGE_LABEL) === image)
+    .map(({ name }) =>
+      newSwap(
+        name,
+        `${nameOf(service)} would swap volume ${name} for ${written[0]?.name}, ${EMPTY}`,
+      ),
+    )
 }
 
 /** Finds the subpaths that a stack has not mounted before, and mounts in place of others after `stack rm`. */
@@ -88,7 +203,7 @@ function listSwappedParts(before: View, stack: string, uses: readonly Use[]): re
     const left = [...was].find((subpath) => !is.some(({ part }) => part === subpath))
     if (gained === undefined || left === undefined || !existsAnywhere(before, volume)) return []
     const text = `stack ${stack} would start with folder ${gained.part} of volume ${volume}, and without ${left}`
-    return { volume, text }
+    return newSwap(volume, text)
   })
 }
 
@@ -98,11 +213,8 @@ function listSwappedParts(before: View, stack: string, uses: readonly Use[]): re
  */
 function listAbandoned({ before, after }: Views, stack: string): readonly string[] {
   if (listStackServices(before, stack).length > 0) return []
-  const own = [...before.volumes.list()].filter(
-    ({ labels, nodeId, isForgotten }) =>
-      labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten,
-  )
-  const uses = listUses(after, stack)
+  const own = listStackVolumes(before, stack)
+  const uses = listUses(listStackServices(after, stack))
   // The volume of a folder is left if only a folder inside of it is still mounted.
   const mounted = new Set(
     uses.flatMap(({ name, isFolder, part }) => (isFolder && part ? [] : name)),
@@ -113,21 +225,47 @@ function listAbandoned({ before, after }: Views, stack: string): readonly string
   return gainsVolume ? left.map(({ name }) => name) : []
 }
 
-/** Returns nothing for a volume that has data already, such as a restored copy. */
-function describeSuccessor(view: View, stack: string, use: Use): string | undefined {
-  if (!use.isMovable || findDeclaration(use.service, use)?.external) return undefined
+/** The volume of an image's `VOLUME` is in no file. Its service gets it again with its first task. */
+function listStackVolumes(view: View, stack: string): readonly SwarmVolume[] {
+  return [...view.volumes.list()].filter(
+    ({ name, labels, nodeId, isForgotten }) =>
+      labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten && !KEPT_NAME.test(name),
+  )
+}
+
+/** Returns nothing for a volume that a user has prepared, such as a restored copy. */
+function describeSuccessor(view: View, old: Use, use: Use): string | undefined {
+  const isNew = use.isMovable && !existsAnywhere(view, use.name)
   const volume = findVolume(view, use.name)
-  const isNew = !existsAnywhere(view, use.name)
-  const isUploaded =
-    volume?.users.length === 0 && volume.outcomes.some(({ kind }) => kind === 'import')
+  const last = volume?.outcomes.findLast(({ kind }) =>
+    ['import', 'restore', 'adopt'].includes(kind),
+  )
+  const isPrepared = volume?.users.length === 0 && last?.error === ''
+  const isMounted = mountsOf(old.service.spec).some(({ source }) => source === use.source)
+  if (!isNew && !isMounted && wasMounted(view, old.service, use.source)) return `${OUTDATED} volume`
+  if (!use.isMovable || findDeclaration(use.service, use)?.external) return undefined
   // A renamed folder would bring back the files that the project had on its first day.
-  if (use.isFolder && (isNew || isUploaded))
+  if (use.isFolder && (isNew || (isPrepared && last.kind === 'import')))
     return 'which lacks what the service has written (keep the former path, even if that folder is gone)'
-  if (isNew) return 'which is new and empty'
+  if (isNew) return EMPTY
   const users = listUserServices(view, volume ? [volume] : [])
-  if (users.some((user) => findStackName(user) !== stack))
+  const stack = findStackName(use.service)
+  if (stack !== undefined && users.some((user) => findStackName(user) !== stack))
     return 'which is in use outside the stack'
-  return undefined
+  return volume?.nodeId && !isPrepared ? 'which has other data' : undefined
+}
+
+/** Returns whether a stored revision of the service, or of its stack, has this mount. */
+function wasMounted(view: View, service: Service, source: string): boolean {
+  const revisions = listRevisions(view, findStackName(service) ?? '')
+  const isCurrent = (spec: ServiceSpec): boolean =>
+    nameOfSpec(spec) !== nameOf(service) &&
+    revisions[0]?.services.some((each) => nameOfSpec(each) === nameOfSpec(spec)) === true
+  return [
+    service.previousSpec,
+    ...service.history.map(({ spec }) => spec),
+    ...revisions.flatMap(({ services }) => services).filter((spec) => !isCurrent(spec)),
+  ].some((spec) => mountsOf(spec).some((each) => each.source === source && !each.readOnly))
 }
 
 /** No node knows at each moment whether a volume is empty, so one that exists counts as data. */
@@ -137,13 +275,24 @@ function existsAnywhere(view: View, name: string): boolean {
   return [...view.nodes.list()].some((node) => findNodeVolume(node, name) !== undefined)
 }
 
-function listUses(view: View, stack: string): readonly Use[] {
-  return listStackServices(view, stack).flatMap((service) => {
-    const mounts = service.spec?.task?.container?.mounts ?? []
-    return listServiceMounts(service).flatMap((mount) =>
-      mounts
+function listUses(services: readonly Service[]): readonly Use[] {
+  return services.flatMap((service) =>
+    listServiceMounts(service).flatMap((mount) =>
+      mountsOf(service.spec)
         .filter(({ type, source }) => type === 'volume' && source === mount.source)
         .map(({ target, volumeSubpath: part }) => ({ ...mount, service, target, part })),
-    )
-  })
+    ),
+  )
+}
+
+function mountsOf(spec: ServiceSpec | undefined): readonly Mount[] {
+  return spec?.task?.container?.mounts ?? []
+}
+
+function newSwap(volume: string, text: string, left?: Use): Swap {
+  return { volume, text, isKept: true, left }
+}
+
+function unique(swaps: readonly Swap[]): readonly Swap[] {
+  return [...new Map(swaps.map((swap) => [swap.text, swap])).values()]
 }

@@ -259,7 +259,7 @@ const KINDS: readonly Kind[] = [
     3,
     2,
     (d) => [
-      `stack env ${d.of(`rm ${d.stack} ${d.variable.replace(/=.*/, '')}`, `rm --all ${d.stack}`, `rollback ${d.stack}`)}`,
+      `stack env ${d.of(`rm ${d.stack} ${d.variable.replace(/=.*/, '')}`, `rm --all --yes ${d.stack}`, `rollback ${d.stack}`)}`,
     ],
   ],
   [

@@ -12,6 +12,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { WriteReply, WriteRequest } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { listAllLosses } from '../all-losses.ts'
 import type { Answer, Kind, Request } from '../checkers/history.ts'
 import { countDone } from '../checkers/jobs.ts'
 import { mayRollBack } from '../checkers/updates.ts'
@@ -82,7 +83,8 @@ export class Client {
     if (spec !== undefined) this.#world.checkers.asks(spec)
     if (spec && mayRollBack(spec) && 'to' in request) history.rollsBack.add(request.to)
     const call = history.begin(kind, name, request)
-    at.write({ caller: localCaller, body: write.body }, false, (outcome) => {
+    const acceptedLosses = listAllLosses(this.#world)
+    at.write({ caller: localCaller, body: write.body, acceptedLosses }, false, (outcome) => {
       const answer = answerOf(outcome)
       this.#world.trace(
         `client has ${answer?.kind ?? 'no answer'} of ${kind} ${name} ${targetOf(request)}`,

@@ -10,6 +10,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { WriteRequest } from '../../../proto/gen/control.ts'
 import { emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeChange } from '../../../proto/gen/volumes.ts'
+import { listAllLosses } from '../all-losses.ts'
 import { isUp } from '../checkers/volume-facts.ts'
 import { isDataLost } from '../checkers/volume-rest.ts'
 import type { World } from '../world.ts'
@@ -113,7 +114,8 @@ export class VolumeRequests {
   }
 
   #send(body: NonNullable<WriteRequest['body']>, what: string = body.kind): void {
-    this.#world.anyManager()?.write({ caller: localCaller, body }, false, (outcome) => {
+    const request = { caller: localCaller, body, acceptedLosses: listAllLosses(this.#world) }
+    this.#world.anyManager()?.write(request, false, (outcome) => {
       const answer = outcome instanceof SwarmError ? outcome.message : 'done'
       this.#world.trace(`client asked to ${what}: ${answer}`)
     })
