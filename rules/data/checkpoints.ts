@@ -36,10 +36,11 @@ export function getIdWallMs(id: string): number {
 
 /** Returns the checkpoints to keep. `points` come oldest first. */
 export function thinOut(points: readonly Checkpoint[], now: number): ReadonlySet<Checkpoint> {
-  const young = points.filter(({ takenMs }) => now - takenMs < CHECKPOINT_KEEP_MS)
-  const periods = Map.groupBy(young, ({ takenMs }) => {
-    const { periodMs = 1 } = PERIODS.find(({ ageMs }) => now - takenMs < ageMs) ?? {}
-    return `${periodMs} ${Math.floor(takenMs / periodMs)}`
+  const ageOf = ({ takenMs, restedMs }: Checkpoint): number => now - takenMs - restedMs
+  const young = points.filter((point) => ageOf(point) < CHECKPOINT_KEEP_MS)
+  const periods = Map.groupBy(young, (point) => {
+    const { periodMs = 1 } = PERIODS.find(({ ageMs }) => ageOf(point) < ageMs) ?? {}
+    return `${periodMs} ${Math.floor(point.takenMs / periodMs)}`
   })
   const causes = Map.groupBy(young, ({ cause }) => cause)
   return new Set([

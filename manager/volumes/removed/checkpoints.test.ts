@@ -1,8 +1,10 @@
 /** Tests that the checkpoints of a removed volume stay for as long as its files. */
 import { expect, test } from 'vitest'
 import { DAY_MS, MINUTE_MS } from '../../../lib/clock.ts'
+import { emptyNodeCopy } from '../../../proto/gen/objects.ts'
 import { emptyVolumeRemove } from '../../../proto/gen/volumes.ts'
-import { CheckpointSwarm } from '../../../test/checkpoint-swarm.ts'
+import { CheckpointSwarm, SUPPORT } from '../../../test/checkpoint-swarm.ts'
+import { volumeNode } from '../../../test/volume-swarm.ts'
 
 /** The volume has had the data `v1` and then `v2`. */
 function removeVolume() {
@@ -30,6 +32,20 @@ test('an adoption after six days brings the checkpoints back, and the volume can
   swarm.pass(MINUTE_MS)
 
   expect(swarm.data.get('data')).toBe('v1')
+})
+
+test('they come back although the node lists the adopted copy before it reports its claim', () => {
+  const { swarm, points, count } = removeVolume()
+  swarm.held.add('claim')
+  swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
+  const { id: volumeId, name, epoch } = swarm.volume()
+  const copies = [{ ...emptyNodeCopy, kind: 'live', volumeId, name, epoch } as const]
+
+  swarm.put(volumeNode('n1', { ...SUPPORT, listsCopies: true, copies }))
+  expect(swarm.volume().copies).toEqual([])
+  swarm.mend(MINUTE_MS)
+
+  expect(count('n1')).toBe(points.length)
 })
 
 test('the checkpoints go when the files expire, and the volume with them', () => {

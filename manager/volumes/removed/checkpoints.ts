@@ -25,14 +25,14 @@ export function withCheckpointsBack(volume: SwarmVolume, epoch: number, now: num
   const adopted = volume.removedCheckpoints.find((each) => each.epoch === epoch)
   if (adopted === undefined) return volume
   const pausedMs = Math.max(0, now - adopted.sinceMs)
-  return release(volume, adopted, (point) => ({ ...point, takenMs: point.takenMs + pausedMs }))
+  return release(volume, adopted, (point) => ({ ...point, restedMs: point.restedMs + pausedMs }))
 }
 
 /** Has the nodes delete the checkpoints of files that are discarded or gone. */
 export const dropRemovedCheckpoints: Step = (_round, volume) => {
-  const ended = volume.removedCheckpoints.find(({ epoch }) =>
-    listRemovedCopies(volume).every((copy) => copy.epoch !== epoch),
-  )
+  // A node can stop listing a copy before it reports that it has claimed that.
+  const epochs = [volume.claim?.fromEpoch, ...listRemovedCopies(volume).map(({ epoch }) => epoch)]
+  const ended = volume.removedCheckpoints.find(({ epoch }) => !epochs.includes(epoch))
   if (ended === undefined) return {}
   return { volumes: [release(volume, ended, (point) => ({ ...point, isDropped: true }))] }
 }
