@@ -20,9 +20,10 @@ export async function releaseFreeBlocks(
   file: BlockFile,
   signal: AbortSignal,
 ): Promise<void> {
-  if ((await readNote(file, 'shrunk')) === 'done' || (await readNote(file, 'merge')) !== '') return
+  if ((await readNote(file, 'shrunk')) === 'done') return
+  // These notes vouch for each block, and a catch-up relies on that.
+  if ((await readNote(file, 'twin')) !== '' || (await readNote(file, 'merge')) !== '') return
   if ((await isShared(file)) || serverOf(file).isRunning || !(await isSound(file))) return
-  await writeNote(file, 'twin', '')
   await writeNote(file, 'shrunk', 'begun')
   for (const options of RUNS) {
     if (signal.aborted) return
