@@ -57,12 +57,7 @@ export async function showBlockSnapshot(
   const { loop, folder } = locate(file)
   const { size } = await stat(join(folder, 'saved'))
   using monitor = await daemon.connect()
-  await monitor.call('blockdev-add', {
-    driver: 'snapshot-access',
-    'node-name': 'moment',
-    file: 'saver',
-    'read-only': true,
-  })
+  await monitor.addSnapshotView('moment', 'saver')
   // The view takes the writes that replay the journal.
   await monitor.addOverlay('view', {
     file: scratchNode(join(folder, 'view')),

@@ -10,6 +10,8 @@ import { at, type Json, listAt, parseJson, textAt } from '../../../lib/json/json
 
 const POLL_MS = 20
 const RELEASE_MS = 5_000
+/** A `copy-before-write` node saves this much at least. */
+const SAVED_CLUSTER_BYTES = 65_536
 /** The block size of the file system. With larger clusters, an overlay would copy outdated data. */
 export const SECTOR_BYTES = 4_096
 
@@ -100,6 +102,22 @@ export class Monitor implements Disposable {
     const signal = AbortSignal.timeout(RELEASE_MS)
     while (listAt(await this.call('query-block-exports')).some((each) => textAt(each, 'id') === id))
       await delay(10, undefined, { signal })
+  }
+
+  /**
+   * Adds the node `name`, which shows the blocks as they were when the `copy-before-write` node `filter`
+   * began. If one read covers a saved cluster and then an unsaved one, QEMU 7.2 returns the present
+   * data for both. So each read gets exactly one cluster.
+   */
+  async addSnapshotView(name: string, filter: string): Promise<void> {
+    await this.call('blockdev-add', {
+      driver: 'blkdebug',
+      'node-name': name,
+      'read-only': true,
+      align: SAVED_CLUSTER_BYTES,
+      'max-transfer': SAVED_CLUSTER_BYTES,
+      image: { driver: 'snapshot-access', file: filter },
+    })
   }
 
   /** Adds the node `name`. It reads from the node `backing`, and keeps its writes in a file. */

@@ -48,12 +48,7 @@ export async function showInstant(file: BlockFile, front: StorageDaemon): Promis
   await writeFile(view, '', { mode: 0o600 })
   using monitor = await front.connect()
   const node = { 'node-name': INSTANT }
-  await monitor.call('blockdev-add', {
-    driver: 'snapshot-access',
-    ...node,
-    file: KEEPER,
-    'read-only': true,
-  })
+  await monitor.addSnapshotView(INSTANT, KEEPER)
   const place = { mountpoint: view, 'allow-other': 'off' }
   await monitor.call('block-export-add', { type: 'fuse', id: INSTANT, ...node, ...place })
   return view
