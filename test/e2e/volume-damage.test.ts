@@ -94,7 +94,9 @@ test('going back repairs blocks that nobody has written, on both sides', async (
     expect(await order(node, { step: 'verify', checkpointId: FIRST, isEarly: true })).toMatchObject(
       { error: '' },
     )
+  a.sh('dd if=/dev/urandom of=old bs=4k seek=2000 count=1 conv=notrunc,fsync')
   a.users = []
+  expect(await order(a, { step: 'verify', checkpointId: FIRST })).toMatchObject({ error: '' })
   expect(await rewind(a, FIRST)).toMatchObject({ error: '' })
 
   expect(readSum(a)).toBe(good)

@@ -28,7 +28,7 @@ import { Histories, type HistoriesOptions } from './histories.ts'
 import type { History, Image } from './history.ts'
 import { dropInstant, hasInstant } from './instant.ts'
 import type { MenderOptions } from './mend.ts'
-import { finishRewind, requireFit, rewindMounted, verifyImage, writeStale } from './rewind.ts'
+import { findStale, finishRewind, rewindMounted, verifyImage, writeStale } from './rewind.ts'
 import { type Fetch, fetchCheckpoint, type Source, sendCheckpoint } from './transfer.ts'
 import { thaw } from './write-hold.ts'
 
@@ -54,6 +54,12 @@ export type NodeCheckpointsOptions = HistoriesOptions & {
 /** `isRead` says that this rewind has had an earlier check on this node. */
 export type VerifyOptions = JobOptions & { readonly isRead: boolean }
 
+type Verified = {
+  readonly id: string
+  readonly epoch: number
+  readonly isEarly: boolean
+  staleBits?: Uint8Array | undefined
+}
 type Begun = { readonly capture: Capture; readonly abort: AbortController; timer?: NodeJS.Timeout }
 
 /** A checkpoint whose next step does not come in this time is given up. */
@@ -71,8 +77,8 @@ export class NodeCheckpoints {
   readonly #begun = new Map<string, Begun>()
   /** The removals of what the last daemon has left, by the volume's name. */
   readonly #cleanings = new Map<string, Promise<void>>()
-  /** The checkpoint that was read while the tasks still ran, by the volume's id. */
-  readonly #verified = new Map<string, string>()
+  /** The last check for each volume's rewind, by the volume's id. */
+  readonly #verified = new Map<string, Verified>()
   readonly #lock = new KeyedLock()
   readonly #saves = new Turns(AT_ONCE, TURN_MS)
   readonly #fetches = new Turns(AT_ONCE, TURN_MS)
@@ -256,12 +262,17 @@ export class NodeCheckpoints {
         new Capture({ ...common, host, programs, file: await openFile(order) }),
       )
     await using image = await this.#open(volumeId, id)
-    if (step === 'verify') await this.#verify(order, image, isEarly, options)
+    if (step === 'verify') return await this.#verify(order, image, isEarly, options)
     if (epoch === 0) return
     const file = await openFile(order)
-    const [target, mount] = [{ history, volumeId, image, file }, new BlockMount(host, file)]
-    await requireFit(image, file)
-    if (step !== 'rewind') return isEarly ? undefined : await refuseWriters(name)
+    const verified = this.#verified.get(volumeId)
+    this.#verified.delete(volumeId)
+    const staleBits =
+      verified?.id === id && verified.epoch === epoch ? verified.staleBits : undefined
+    const [target, mount] = [
+      { history, volumeId, image, file, staleBits },
+      new BlockMount(host, file),
+    ]
     await store.withLock(name, async (volume) => {
       await refuseWriters(name)
       options.signal.throwIfAborted()
@@ -272,16 +283,32 @@ export class NodeCheckpoints {
 
   /** The stopped tasks need not wait for a second reading. */
   async #verify(
-    { volumeId, epoch }: VolumeOrder,
+    order: VolumeOrder,
     image: Image,
     isEarly: boolean,
     options: JobOptions,
   ): Promise<void> {
-    const isRead = !isEarly && this.#verified.get(volumeId) === image.id
+    const { openFile, refuseWriters, verifyMirror, log } = this.#options
+    const { volumeId, name, epoch } = order
+    const last = this.#verified.get(volumeId)
     this.#verified.delete(volumeId)
+    const isRead =
+      !isEarly && last?.isEarly === true && last.id === image.id && last.epoch === epoch
     if (!isRead) await verifyImage(image, options)
-    if (isEarly) this.#verified.set(volumeId, image.id)
-    if (epoch === 0) await this.#options.verifyMirror(volumeId, image, { ...options, isRead })
+    const verified: Verified = { id: image.id, epoch, isEarly }
+    try {
+      if (epoch === 0) await verifyMirror(volumeId, image, { ...options, isRead })
+      else {
+        const file = await openFile(order)
+        if (!isEarly) await refuseWriters(name)
+        verified.staleBits = (isRead && last.staleBits) || (await findStale(image, file, options))
+      }
+    } catch (error) {
+      // A rewind that makes a new copy needs no file. One in place checks again.
+      if (!isEarly) throw error
+      log.debug({ volume: name, error }, 'could not compare a volume with its checkpoint')
+    }
+    this.#verified.set(volumeId, verified)
   }
 
   async #tidy(history: History, keptIds: readonly string[] = []): Promise<void> {

@@ -4,8 +4,8 @@
  * half-way cannot be mounted, and the note reaches the mirror like any other write. Whichever node
  * mounts the file next finishes the work from its own checkpoints.
  *
- * A chunk that nobody has written may still be damaged, so each one is compared. The mirror compares
- * its own file beforehand, and the home also writes the chunks that differ only there.
+ * A chunk that nobody has written may still be damaged. So both sides compare their whole files while
+ * the tasks still run, and the home also writes the chunks that differ only on the mirror.
  */
 import { readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -29,6 +29,8 @@ export type Target = {
   readonly volumeId: string
   readonly image: Image
   readonly file: BlockFile
+  /** What `findStale` has just found in this file. Without it, all chunks are compared. */
+  readonly staleBits?: Uint8Array | undefined
 }
 
 type Device = Pick<DirectFile, 'write' | 'sync'>
@@ -49,14 +51,14 @@ export async function verifyImage(image: Image, { signal, onProgress }: JobOptio
   }
 }
 
-export async function requireFit(image: Image, file: BlockFile): Promise<void> {
+async function requireFit(image: Image, file: BlockFile): Promise<void> {
   if ((await stat(file.path)).size < image.sizeBytes)
     throw refusal('the volume is smaller than its checkpoint', 'failed-precondition')
 }
 
 /**
- * The mirror's side. Returns a bit for each chunk, which is set if the file differs from the checkpoint.
- * Writes may go on, because they change both sides alike.
+ * Returns a bit for each chunk, which is set if the file differs from the checkpoint.
+ * Writes may go on, because they change both sides alike, and the home knows them.
  */
 export async function findStale(
   image: Image,
@@ -129,19 +131,29 @@ async function readStale({ history, image }: Target): Promise<ChunkTest> {
   const data = await readFile(join(history.folder, STALE)).catch(ignoreMissing)
   const { length } = image.id
   if (data?.toString('latin1', 0, length) !== image.id) return () => false
-  return (chunk) => ((data[length + (chunk >> 3)] ?? 0) & (1 << (chunk & 7))) !== 0
+  const bits = data.subarray(length)
+  return (chunk) => hasBit(bits, chunk)
 }
 
-/** Returns a test for the chunks that writes may have changed since the checkpoint. */
-async function findCandidates({ history, image }: Target, mount: BlockMount): Promise<ChunkTest> {
+function hasBit(bits: Uint8Array, chunk: number): boolean {
+  return ((bits[chunk >> 3] ?? 0) & (1 << (chunk & 7))) !== 0
+}
+
+/** Returns a test for the chunks in which the file may differ from the checkpoint. */
+async function findCandidates(
+  { history, image, staleBits }: Target,
+  mount: BlockMount,
+): Promise<ChunkTest> {
   const base = await openBase(history, mount, image.slots.length)
   await using present = base.image
   const { isChanged } = base
-  if (present === undefined || isChanged === undefined) return () => true
-  return (chunk) => isChanged(chunk) || (present.slots[chunk] ?? 0) !== image.slots[chunk]
+  if (present === undefined || isChanged === undefined || staleBits === undefined) return () => true
+  return (chunk) =>
+    hasBit(staleBits, chunk) ||
+    isChanged(chunk) ||
+    (present.slots[chunk] ?? 0) !== image.slots[chunk]
 }
 
-/** Two versions of a chunk can have one checksum, so that decides only where no write is known. */
 async function writeImage(
   { volumeId, image, file }: Target,
   device: Device,
@@ -156,16 +168,15 @@ async function writeImage(
   await device.write(0, note)
   await device.sync()
   const written = new Uint8Array(count)
-  let bytes = CHUNK_BYTES
-  for (const batch of listBatches(count, (chunk) => chunk > 0)) {
-    const present = await readPresent(direct, batch)
-    const unlike = new Set(present ? await image.listUnlike(batch, present) : batch)
-    const chunks = batch.filter((chunk) => unlike.has(chunk) || isStale(chunk) || mayDiffer(chunk))
-    const wanted = await image.read(chunks)
+  const isWanted = (chunk: number): boolean => chunk > 0 && (isStale(chunk) || mayDiffer(chunk))
+  const totalBytes = countBytes(count, isWanted)
+  let bytes = 0
+  for (const chunks of listBatches(count, isWanted)) {
+    const [wanted, present] = await Promise.all([image.read(chunks), readPresent(direct, chunks)])
     const due = chunks.map((chunk, at) =>
       present === undefined ||
       isStale(chunk) ||
-      Buffer.compare(chunkAt(wanted, at), chunkAt(present, chunk - (batch[0] ?? 0)))
+      Buffer.compare(chunkAt(wanted, at), chunkAt(present, at))
         ? chunk
         : Number.NaN,
     )
@@ -174,8 +185,8 @@ async function writeImage(
       await device.write(run.first * CHUNK_BYTES, data)
       written.fill(1, run.first, run.first + run.count)
     }
-    bytes += batch.length * CHUNK_BYTES
-    onProgress({ bytes, totalBytes: image.sizeBytes })
+    bytes += wanted.length
+    onProgress({ bytes, totalBytes })
   }
   await device.write(SECTOR_BYTES, first.subarray(SECTOR_BYTES))
   await device.sync()
