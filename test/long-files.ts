@@ -59,6 +59,7 @@ const SECONDS = {
   'timeline-page': 170,
   transcripts: 180,
   'volume-checkpoints': 80,
+  'volume-damage': 90,
   'volume-inodes': 50,
   'volume-plugins': 70,
   'volume-room': 40,

@@ -58,7 +58,9 @@ export function describeStep(volume: VolumeStatus): string {
   if (operation?.IsProbing) return 'testing the repository'
   if (kind === 'backup') return `backing up on ${node}`
   if (operation?.UsesMirror) {
-    const isBehind = volume.Standbys.some(({ Mirror }) => Mirror && Mirror.State !== 'in-sync')
+    const isBehind = volume.Standbys.some(({ Mirror }) =>
+      ['behind', 'catching-up'].includes(Mirror?.State ?? ''),
+    )
     return `${isBehind ? 'waiting for' : 'switching to'} the mirror on ${node}`
   }
   if (kind === 'move')
