@@ -1,8 +1,10 @@
 /** Tests that a lost or damaged checkpoint is found before a task stops, and that its loss is reported. */
 import { expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { node } from '../../test/build.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
 import { listPoints } from '../model/checkpoints/points.ts'
+import { OLDEST_VERSION } from '../model/cluster-version.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 function newSwarm(): CheckpointSwarm {
@@ -58,6 +60,18 @@ test('tasks run during a long check, which outlasts a leader and keeps deploymen
     ['db v1 on v1'],
     [{ id, error: '' }],
   ])
+})
+
+test('a node of the previous release, which refuses such a check, gets none', () => {
+  const swarm = newSwarm()
+  const known = swarm.getNode('n1')
+  swarm.put(node({ ...known, description: { ...known.description, version: OLDEST_VERSION } }))
+  swarm.broken.add('trial on n1')
+
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.starts).toEqual(['db v1 on v1'])
 })
 
 test('a check can be cancelled', () => {

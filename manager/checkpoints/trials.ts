@@ -7,6 +7,7 @@ import type { CheckpointJob, Rewind } from '../../proto/gen/checkpoints.ts'
 import { emptyCaller, type WriteRequest } from '../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { stateOf, withState } from '../model/checkpoints/sets.ts'
+import { checksEarly } from '../model/cluster-version.ts'
 import { getClusterEpoch } from '../model/volumes/mirror-link.ts'
 import type { Handle } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -66,7 +67,7 @@ function listUnchecked(view: View, volume: SwarmVolume, trial: Rewind): string[]
   const plan = goesBackInPlace(view, volume, source) || planRestore(view, volume, trial)
   if (typeof plan === 'string') return plan
   const nodeIds = plan === true ? listSides(volume) : [plan.nodeId]
-  return nodeIds.filter((id) => !verifiedNodeIds.includes(id))
+  return nodeIds.filter((id) => !verifiedNodeIds.includes(id) && checksEarly(view.nodes.get(id)))
 }
 
 /** Much may have changed during the trial, so the request passes all its tests again. */

@@ -40,6 +40,11 @@ export function keepsOpenPorts(node: Node | undefined): boolean {
   return node?.hadOpenPorts === true && (node.description?.version ?? 0) < CLUSTER_VERSION
 }
 
+/** Returns whether a node can check a checkpoint while tasks use its volume. */
+export function checksEarly(node: Node | undefined): boolean {
+  return (node?.description?.version ?? 0) >= CLUSTER_VERSION
+}
+
 /** Returns whether a node's release is below the floor. The version 0 means that it is unknown. */
 export function isTooOld(description: NodeDescription | undefined): boolean {
   const version = description?.version ?? 0

@@ -51,6 +51,8 @@ const API_BREAKS: readonly string[] = [
   '/paths//tsswarm/v1/production/get/responses/200/content/application/json/schema/properties/Safeguards/',
   // `migrations/api` still answers the released client.
   '/paths//tsswarm/v1/safeguards/',
+  // It was absent unless a deployment had gone on without a point.
+  '/paths//tsswarm/v1/protection/get/responses/200/content/application/json/schema/properties/Warnings/',
 ]
 
 const releases = listReleases()

@@ -126,6 +126,7 @@ export class SimCheckpoints {
 
   verify(order: VolumeOrder, id: string): string | undefined {
     if (this.find(order.volumeId, id) === undefined) return GONE
+    if (order.checkpoint?.isEarly) return undefined
     const copy = order.epoch === 0 ? undefined : this.#host.putInPlace(order)
     if (typeof copy === 'string') return copy
     return copy && this.#host.isUsed(copy) ? 'a container uses the volume' : undefined
