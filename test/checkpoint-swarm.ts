@@ -4,12 +4,10 @@
  */
 import { MINUTE_MS } from '../lib/clock.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
-import { handleWrite } from '../manager/handlers.ts'
 import { findPoint } from '../manager/model/checkpoints/points.ts'
 import { getDeployedWallMs } from '../manager/model/checkpoints/revisions.ts'
 import { listSet, stateOf } from '../manager/model/checkpoints/sets.ts'
 import { getState } from '../manager/model/task.ts'
-import type { Handled } from '../manager/store/handler.ts'
 import type { View } from '../manager/store/view.ts'
 import {
   type CheckpointChange,
@@ -18,7 +16,7 @@ import {
   emptyCheckpointResult,
   type VolumeCheckpoints,
 } from '../proto/gen/checkpoints.ts'
-import { emptyCaller, emptyStackDeploy, type WriteRequest } from '../proto/gen/control.ts'
+import { emptyStackDeploy, type WriteRequest } from '../proto/gen/control.ts'
 import type { VolumeSupport } from '../proto/gen/objects.ts'
 import type { VolumeOrder, VolumeReport } from '../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
@@ -35,8 +33,6 @@ export class CheckpointSwarm extends VolumeSwarm {
   /** The steps that the nodes do not end. */
   readonly slow: Set<Step> = new Set()
   readonly broken: Set<Step> = new Set()
-  /** The volumes whose loss the next requests accept. */
-  accepted: readonly string[] = []
   /** Each start of a task, such as `db v2 on v1`. The last word is the data of `data`. */
   readonly starts: string[] = []
   readonly data: Map<string, string> = new Map()
@@ -78,17 +74,6 @@ export class CheckpointSwarm extends VolumeSwarm {
     const name = `shop_${key}`
     const { annotations } = this.service(name).spec ?? {}
     this.update(name, { image, ...wanted, spec: { annotations } })
-  }
-
-  override send(...bodies: readonly WriteRequest['body'][]): Handled['reply'] {
-    const [body] = bodies
-    if (this.accepted.length === 0) return super.send(...bodies)
-    const { now, wallMs, random, accepted: acceptedLosses } = this
-    const context = { now, wallMs, random, caller: emptyCaller, managers: [] }
-    const handled = handleWrite(this.view, { caller: emptyCaller, body, acceptedLosses }, context)
-    this.write(handled.changes)
-    this.pass(0)
-    return handled.reply
   }
 
   take(): void {

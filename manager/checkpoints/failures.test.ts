@@ -63,10 +63,10 @@ describe('a deployment without a point', () => {
     swarm.deploy('v2')
     swarm.pass(MINUTE_MS)
 
-    swarm.accepted = ['data']
+    swarm.accepting('data')
     swarm.deploy('v2')
     swarm.pass(MINUTE_MS)
-    swarm.accepted = ['other']
+    swarm.accepting('other')
     swarm.deploy('v3')
     swarm.pass(MINUTE_MS)
 
@@ -102,7 +102,7 @@ describe('a deployment without a point', () => {
     swarm.deploy('v2', services)
     swarm.pass(SECOND_MS)
     expect(findVerdict(swarm, 2)?.reason).toMatch(/its home n1 is not up.*--accept-loss data/)
-    swarm.accepted = ['data']
+    swarm.accepting('data')
     swarm.deploy('v2', services)
     swarm.pass(11 * SECOND_MS)
 
@@ -171,7 +171,7 @@ test('a rollback by a user is refused, and its repetition has the same target', 
   rollBack(spoil(swarm))
   expect([swarm.starts, swarm.service('shop_db').updateStatus?.state]).toEqual([[], 'paused'])
   expect(findVerdict(swarm, 3)?.reason).toMatch(VERDICT)
-  swarm.accepted = ['data']
+  swarm.accepting('data')
   rollBack(swarm)
 
   expect([swarm.starts, findVerdict(swarm, 3)?.state]).toEqual([['db v1 on v2'], 'passed'])
@@ -197,7 +197,7 @@ test('a scheduled run fails with the cause, and neither blocks the next one nor 
   const run = defined(getScheduleStatus(swarm.service('shop_report')).runs[0], 'run')
   expect([run.result, swarm.starts]).toEqual(['failed', []])
   expect(run.reason).toMatch(VERDICT)
-  swarm.accepted = ['data']
+  swarm.accepting('data')
   swarm.send({ kind: 'serviceRun', serviceRun: { id } })
   swarm.pass(MINUTE_MS)
   swarm.exit('shop_report', 'complete')

@@ -219,7 +219,7 @@ describe('a rewind that has not begun to write', () => {
     rewindUntil(swarm, 'saving')
 
     cancel(swarm)
-    swarm.accepted = ['data']
+    swarm.accepting('data')
     swarm.deploy('v3', SHOP)
     swarm.pass(MINUTE_MS)
 

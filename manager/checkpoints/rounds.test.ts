@@ -284,7 +284,7 @@ describe('new tasks', () => {
 
   test('start once that backup has its snapshot, if its loss is accepted', () => {
     const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
-    swarm.accepted = ['data']
+    swarm.accepting('data')
     swarm.held.add('backup')
     swarm.deploy('v2')
     swarm.pass(SECOND_MS)
@@ -302,7 +302,7 @@ describe('new tasks', () => {
   /** Returns a swarm that deploys v3 while it sends the backup from before v2. */
   function deployTwice(bytes: number): CheckpointSwarm {
     const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
-    swarm.accepted = ['data']
+    swarm.accepting('data')
     swarm.held.add('backup')
     swarm.deploy('v2')
     swarm.pass(SECOND_MS)

@@ -30,7 +30,8 @@ const acceptances = new Set()
 /**
  * Lets the writes of an action accept the loss of these volumes, until the action ends or its dialog
  * closes. A dialog is modal, so no other action runs meanwhile.
- * @param {readonly string[]} volumes @param {AbortSignal} closing @param {() => Promise<unknown>} action
+ * @template T
+ * @param {readonly string[]} volumes @param {AbortSignal} closing @param {() => Promise<T>} action
  */
 export async function withLosses(volumes, closing, action) {
   const end = () => acceptances.delete(volumes)

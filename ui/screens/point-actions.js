@@ -1,5 +1,6 @@
 /** The dialogs of `points.js`. They make a checkpoint, go back, and open a point as a copy. */
-import { call } from '../data/api.js'
+import { useState } from 'preact/hooks'
+import { ApiError, call, withLosses } from '../data/api.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { formatTime } from '../model/format.js'
@@ -8,7 +9,7 @@ import { listStacks } from '../model/stacks.js'
 import { href } from '../router.js'
 import { ErrorBox, Loading } from '../widgets/basics.js'
 import { ActionDialog } from '../widgets/dialog.js'
-import { Field, SelectField, useForm } from '../widgets/fields.js'
+import { Checkbox, Field, SelectField, useForm } from '../widgets/fields.js'
 import { useLoaded } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { afterTyping } from '../widgets/plan.js'
@@ -26,12 +27,28 @@ const LIFETIMES = [
   ['604800', '7 days'],
 ]
 
-/** @param {Subject} subject @param {string | undefined} Point */
+/**
+ * If a volume lacks the point, the plan is refused. `consent` then lets the user accept another one.
+ * @param {Subject} subject @param {string | undefined} Point
+ */
 function usePlan({ kind, name }, Point) {
-  return useLoaded(
-    (signal) => call(`POST /${kind}s/:name/rewind/plan`, { name, body: { Point } }, { signal }),
-    [],
+  const [losses, setLosses] = useState(/** @type {readonly string[]} */ ([]))
+  const [accepted, setAccepted] = useState(/** @type {readonly string[]} */ ([]))
+  const loaded = useLoaded(
+    (signal) =>
+      withLosses(accepted, signal, () =>
+        call(`POST /${kind}s/:name/rewind/plan`, { name, body: { Point } }, { signal }),
+      ).catch((failure) => {
+        if (failure instanceof ApiError) setLosses([...accepted, ...failure.losses])
+        throw failure
+      }),
+    [accepted],
   )
+  const onValue = (/** @type {boolean} */ isOn) => setAccepted(isOn ? losses : [])
+  const consent =
+    losses.length > 0 &&
+    html`<${Checkbox} label=${`Accept this for ${losses.join(', ')}`} isOn=${accepted.length === losses.length} onValue=${onValue} />`
+  return { ...loaded, accepted, consent }
 }
 
 /** @param {{ warnings: readonly string[] }} props */
@@ -51,7 +68,8 @@ export function CheckpointDialog({ subject: { kind, name }, onClose }) {
 /** Without a point, a stack goes back to before its last deployment. @param {Props & { point?: string, target: string }} props */
 export function GoBackDialog({ state, subject, point, target, onClose }) {
   const { kind, name } = subject
-  const { value: plan, error } = usePlan(subject, point)
+  const { value: plan, error, accepted, consent } = usePlan(subject, point)
+  const flags = accepted.flatMap((each) => ['--accept-loss', each])
   const volume = [...state.volumes.values()].find(({ Name }) => kind === 'volume' && Name === name)
   const stack = volume?.Labels[STACK_LABEL]
   const run =
@@ -62,9 +80,10 @@ export function GoBackDialog({ state, subject, point, target, onClose }) {
       scrollTo(0, 0)
     })
   return html`
-    <${ActionDialog} title=${`Return ${name} to ${target}`} verb="Go back" isDestructive words=${toRewindWords(subject, point)} ...${{ run, onClose }}>
+    <${ActionDialog} title=${`Return ${name} to ${target}`} verb="Go back" isDestructive words=${[...toRewindWords(subject, point), ...flags]} ...${{ run, onClose }}>
       <div class="preview plan">
         <${ErrorBox} error=${error} />
+        ${consent}
         ${plan ? plan.Effects.map((effect) => html`<p>${effect}</p>`) : !error && html`<${Loading} />`}
         ${plan && stack && html`<p>The services keep their revision. To return them too, use the <a href=${href('stacks', stack, 'history')}>history of stack ${stack}</a>.</p>`}
         <${Warnings} warnings=${plan?.Warnings ?? []} />
@@ -117,6 +136,7 @@ export function PreviewDialog({ state, subject, point, asOf, onClose }) {
       <${SelectField} label="Expires after" options=${LIFETIMES} ...${bind('seconds')} />
       <div class="preview plan">
         <${ErrorBox} error=${error} />
+        ${back.consent}
         ${plan ? plan.Notes?.map((note) => html`<p class="muted">${note}</p>`) : !error && name !== '' && html`<${Loading} />`}
         <${Warnings} warnings=${plan?.Warnings ?? []} />
       </div>
