@@ -216,7 +216,7 @@ test('the removal of a dead node ends the wait', () => {
   swarm.turn('n1', 'down')
   swarm.pass(HOUR_MS)
 
-  swarm.removeNode('n1')
+  swarm.accepting(DATA).removeNode('n1')
   swarm.pass(MINUTE_MS)
 
   expect([findPreview(swarm.view, 'pr'), swarm.view.volumes.size]).toEqual([undefined, 0])
@@ -296,7 +296,9 @@ test.each<[string, (swarm: Swarm) => unknown]>([
     'has adopted other data',
     (swarm) => {
       have(swarm.deploy({ on: ANY }), 'n3')
-      swarm.ask({ kind: 'adopt', adopt: { ...emptyVolumeAdopt, nodeId: 'n3' } }, DATA)
+      swarm
+        .accepting(DATA)
+        .ask({ kind: 'adopt', adopt: { ...emptyVolumeAdopt, nodeId: 'n3' } }, DATA)
       swarm.ask({ kind: 'discard', discard: { nodeId: '', epoch: 0 } }, DATA)
     },
   ],
@@ -427,7 +429,7 @@ test('doctor names a preview that a restore holds, and its volumes outlast it', 
 function loseHome(): Swarm {
   const swarm = new Swarm().deploy({ on: ANY })
   swarm.raiseEpoch()
-  swarm.removeNode(findVolume(swarm.view, DATA)?.nodeId ?? '')
+  swarm.accepting(DATA).removeNode(findVolume(swarm.view, DATA)?.nodeId ?? '')
   swarm.pass(MINUTE_MS)
   return swarm
 }

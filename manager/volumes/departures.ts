@@ -6,6 +6,7 @@ import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { nameOf } from '../../proto/object-name.ts'
 import type { Loss } from '../../rules/data/accepted-losses.ts'
+import { hasDifference } from '../model/damage/difference.ts'
 import { listTiedServices } from '../model/mounts/host-folders.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
@@ -101,13 +102,19 @@ export function listRemovalLosses(view: View, node: Node): readonly Loss[] {
     volume: volume.name,
     text: `node ${name} has the only ${last.some((each) => each === volume) ? 'current ' : ''}copy of volume ${volume.name}`,
   }))
+  const differing = [...view.volumes.list()]
+    .filter((volume) => volume.mirror?.nodeId === node.id && hasDifference(volume))
+    .map(({ name: volume }) => ({
+      volume,
+      text: `the copies of volume ${volume} differ, and node ${name} may have the good one`,
+    }))
   // The removal ends the tie, so the service starts wherever it may run.
   const folders = listFolderLosses(view, node, (service, path) =>
     [...view.nodes.list()].some((each) => each.id !== node.id && matchesPlacement(service, each))
       ? `${nameOf(service)} would start on another node without its files in ${path}`
       : undefined,
   )
-  return [...homed, ...others, ...folders]
+  return [...homed, ...others, ...differing, ...folders]
 }
 
 /** The path of a host's folder stands in for the name of a volume. */
@@ -126,7 +133,8 @@ function listFolderLosses(
 }
 
 function hasOtherSide(view: View, volume: SwarmVolume): boolean {
-  return hasCompleteMirror(volume) && !isNodeLost(view, volume.mirror?.nodeId ?? '')
+  const isThere = !isNodeLost(view, volume.mirror?.nodeId ?? '')
+  return hasCompleteMirror(volume) && isThere && !hasDifference(volume)
 }
 
 function hasTaskOn(view: View, service: Service, node: Node): boolean {
