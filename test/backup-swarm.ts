@@ -18,6 +18,8 @@ export class BackupSwarm extends CheckpointSwarm {
   readonly repository: Stored[] = []
   /** The volumes whose backups fail when they store their files. */
   readonly unsaved: Set<string> = new Set()
+  /** What the nodes report as the instant of a snapshot that no checkpoint has fixed. */
+  pauseId = ''
   /** Is called after a node has stored a backup. */
   onStored: () => void = () => undefined
   readonly #snapshots = new Map<string, { readonly data: string; readonly pointId: string }>()
@@ -58,7 +60,7 @@ export class BackupSwarm extends CheckpointSwarm {
     if (kind === 'backup' && order.backupPart?.stage === 'sending') this.onStored()
   }
 
-  #fix(name: string, setId: string, pointId = '') {
+  #fix(name: string, setId: string, pointId = this.pauseId) {
     const snapshot = { data: this.data.get(name) ?? '', pointId }
     return setId ? this.#snapshots.getOrInsert(`${name} ${setId}`, snapshot) : snapshot
   }

@@ -40,6 +40,7 @@ import { isHomeLost, isNodeLost, isNodeUp, listVolumeTasks } from '../model/volu
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { joinStandIns } from '../volumes/backups/stand-ins.ts'
 import { abandonOperation, beginOperation } from '../volumes/operations.ts'
 import { planBackup } from '../volumes/schedule.ts'
 import type { Moment } from '../volumes/step.ts'
@@ -133,7 +134,9 @@ export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
     return withStep(volume, { ...round, point }, 'hold', moment.now)
   })
   const isWished = advanced.some((volume) => stateOf(volume).wish !== undefined)
-  return isWished ? beginForWish(moment, advanced) : beginIfDue(moment, advanced)
+  return isWished
+    ? joinStandIns(moment, beginForWish(moment, advanced))
+    : beginIfDue(moment, advanced)
 }
 
 /** Takes in the result of the home's job for the round's step. */
@@ -270,7 +273,10 @@ function followBackup(
   // The checkpoint that was given up may have been saved after all, and its nodes must delete it later.
   const { nodeIds = [] } = stateOf(volume).points.find(({ id }) => id === point.id) ?? {}
   const others = stateOf(volume).points.filter(({ id }) => id !== point.id)
-  const points = [...others, { ...point, nodeIds, backupId: outcome.snapshot }]
+  const points = [
+    ...others,
+    { ...point, nodeIds, backupId: outcome.snapshot, isApart: !outcome.facts?.stack?.pointId },
+  ]
   return end(withState(volume, { points }), volume.hasBlockFile ? undefined : '')
 }
 

@@ -60,6 +60,17 @@ describe('a deployment', () => {
     expect(made.toSorted()).toEqual(['migrated 2', 'v2 2'])
   })
 
+  test('ends before a backup stops its tasks', () => {
+    const swarm = new BackupSwarm({ btrfs: false })
+
+    swarm.deploy('v1', { db: {}, migrate: { mode: 'job', mounts: [] } })
+    swarm.pass(5 * MINUTE_MS)
+    swarm.exit('shop_migrate', 'complete')
+    swarm.pass(2 * MINUTE_MS)
+
+    expect(swarm.repository.map(({ stack }) => stack?.revision)).toEqual([1])
+  })
+
   test('that only scales a service causes no backup', () => {
     const swarm = open()
     swarm.answered.length = 0

@@ -6,18 +6,16 @@
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { emptyBackupPart } from '../../proto/gen/backups.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { newCheckpointId } from '../../rules/data/checkpoints.ts'
+import { CHANGING } from '../../rules/data/backup-sets.ts'
 import { newError } from '../../rules/reasons/codes.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasPausedBackups } from '../model/backup-schedule.ts'
-import { getPresentMarks } from '../model/backups/code.ts'
 import { findDatabase, needsSnapshotForDatabase } from '../model/backups/databases.ts'
 import { findBackupTurnMs } from '../model/backups/queue.ts'
-import { canFormSet, getStage, listPartners } from '../model/backups/sets.ts'
+import { canFormSet, getStage, listPartners, newSetPart } from '../model/backups/sets.ts'
 import { canSnapshot, wantsCheckpoints, withState } from '../model/checkpoints/sets.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
@@ -53,7 +51,7 @@ const RECHECK_MS = 10 * MINUTE_MS
 const SETTLE_MS = 30 * SECOND_MS
 const SETTLE_SNAPSHOT_MS = 5 * SECOND_MS
 const START_MAX_MS = 10 * MINUTE_MS
-/** A backup waits this long for the other volumes of its set. */
+/** A backup waits this long for the other volumes of its set, or for the end of a deployment. */
 const GATHER_MS = 10 * MINUTE_MS
 
 export const backUpIfDue: Step = (round, volume, listed) => {
@@ -98,6 +96,9 @@ const beginIfDue: Step = (round, volume) => {
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }
   if (isStarting(round, volume, backup)) return { nextMs: now + SECOND_MS }
   if (hasLateCheck(round, volume)) return {}
+  // No such backup follows the deployment, so this one should have its result.
+  const isEarly = backup.stop && backups.deployedCode === CHANGING && volume.users.length > 0
+  if (isEarly && wallMs < attemptWallMs + GATHER_MS) return { nextMs: now + SECOND_MS }
   const plan = planBackup(view, volume, backup)
   if (typeof plan === 'string')
     return { volumes: [{ ...volume, backups: { ...backups, failedWallMs: wallMs, error: plan } }] }
@@ -125,7 +126,7 @@ export function gatherSet(
   volume: SwarmVolume,
   sinceWallMs: number,
 ): StepResult | undefined {
-  const { view, now, wallMs, random } = moment
+  const { view, now, wallMs } = moment
   const all = [volume, ...listPartners(view, volume, volume.operation?.backup)]
   if (!canFormSet(view, all)) return undefined
   const isAsked = (each: SwarmVolume): boolean =>
@@ -143,12 +144,7 @@ export function gatherSet(
     const hindrance = volume.operation ? `it waits until volume ${busy.name} is free` : ''
     return { hindrance, nextMs: now + SECOND_MS }
   }
-  const marks = {
-    ...getPresentMarks(view, volume),
-    setId: newCheckpointId(wallMs, random),
-    members: new Map(all.map(({ id }) => [id, ''])),
-  }
-  const backupPart = { ...emptyBackupPart, stage: 'holding', marks } as const
+  const backupPart = newSetPart(moment, volume, all)
   const begun = all.flatMap((each): readonly SwarmVolume[] => {
     const { operation, settings } = each
     if (operation && isAsked(each))

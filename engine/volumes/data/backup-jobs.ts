@@ -97,7 +97,10 @@ export class BackupJobs {
       const signal = AbortSignal.any([options.signal, full])
       const asked = { ...request, folder, method: 'snapshot' } as const
       if (use.keeps) {
-        const unchanged = await this.#walks.run(signal, () => backups.findUnchanged(asked, signal))
+        // A deployment must not wait for the walks of all volumes before any of them is stored.
+        const unchanged = isAwaited
+          ? undefined
+          : await this.#walks.run(signal, () => backups.findUnchanged(asked, signal))
         const facts = { ...emptyBackupFacts, stack: { ...emptyStackMarks, pointId } }
         return { snapshot: unchanged ?? '', facts }
       }

@@ -5,7 +5,8 @@
 import { type BackupPart, type BackupStage, emptyBackupPart } from '../../../proto/gen/backups.ts'
 import type { BackupSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeOperation } from '../../../proto/gen/volumes.ts'
-import { getSetKey } from '../../../rules/data/checkpoints.ts'
+import { getSetKey, newCheckpointId } from '../../../rules/data/checkpoints.ts'
+import type { Round } from '../../store/round.ts'
 import type { View } from '../../store/view.ts'
 import { canSnapshot, listSet } from '../checkpoints/sets.ts'
 import { isHeldBack } from '../cluster-version.ts'
@@ -28,7 +29,8 @@ export function isBetweenJobs(operation: VolumeOperation | undefined): boolean {
 /** Returns whether the volume's backup is under way only because another volume of its set needs one. */
 export function isForOthers(volume: SwarmVolume): boolean {
   const { backupPart, startedWallMs = 0 } = volume.operation ?? {}
-  return backupPart !== undefined && startedWallMs < (findDueWallMs(volume) ?? Infinity)
+  if (backupPart === undefined || isStandIn(volume)) return false
+  return startedWallMs < (findDueWallMs(volume) ?? Infinity)
 }
 
 /** Returns the set for which the volume's home must keep a snapshot, or ''. */
@@ -60,6 +62,22 @@ export function canFormSet(view: View, volumes: readonly SwarmVolume[]): boolean
   const isKnown = ({ nodeId }: SwarmVolume): boolean =>
     view.nodes.get(nodeId)?.description?.volumeSupport?.backupSets === true
   return volumes.length > 1 && !isHeldBack(view, 'backup-sets') && volumes.every(isKnown)
+}
+
+/** Returns what each backup of a new set begins with. */
+export function newSetPart(
+  { view, wallMs, random }: Pick<Round, 'view' | 'wallMs' | 'random'>,
+  first: SwarmVolume,
+  all: readonly SwarmVolume[],
+): BackupPart {
+  const members = new Map(all.map(({ id }) => [id, '']))
+  const marks = { ...getPresentMarks(view, first), setId: newCheckpointId(wallMs, random), members }
+  return { ...emptyBackupPart, stage: 'holding', marks }
+}
+
+/** Returns whether the volume's backup takes the place of a checkpoint, so that tasks may wait for it. */
+export function isStandIn({ checkpoints }: SwarmVolume): boolean {
+  return checkpoints?.round?.step === 'backup'
 }
 
 export function namePartners(view: View, volume: SwarmVolume): ReadonlyMap<string, string> {

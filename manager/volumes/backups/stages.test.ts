@@ -95,6 +95,23 @@ describe('a set', () => {
     expect(findLastSet(swarm).data).toEqual(['new', 'v1'])
   })
 
+  test.each([
+    ['one pause', 'pause', false],
+    ['no instant', '', true],
+  ])('stands in for a checkpoint, whose point says so if it has %s', (_name, pauseId, isApart) => {
+    const swarm = open(new BackupSwarm({}))
+    swarm.pauseId = pauseId
+    write(swarm, 'before')
+
+    swarm.deploy('v2', SHOP)
+
+    expect(findLastSet(swarm)).toEqual({ pointId: pauseId, data: ['before', 'before'] })
+    expect(NAMES.map((name) => swarm.state(name).points.at(-1)?.isApart)).toEqual([
+      isApart,
+      isApart,
+    ])
+  })
+
   test('is not formed on nodes of the previous release, which back up each volume alone', () => {
     const swarm = open()
     swarm.put(volumeNode('n1', { mirrors: true, checkpoints: true }))

@@ -18,7 +18,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import { getSetKey } from '../../../rules/data/checkpoints.ts'
 import { findBackupTurnMs } from '../../model/backups/queue.ts'
-import { getStage } from '../../model/backups/sets.ts'
+import { getStage, isStandIn } from '../../model/backups/sets.ts'
 import { findPointById } from '../../model/checkpoints/points.ts'
 import { listSet, stateOf, wantsCheckpoints } from '../../model/checkpoints/sets.ts'
 import type { View } from '../../store/view.ts'
@@ -59,7 +59,7 @@ export const advanceBackup: Step = (round, stored) => {
       return { volumes: queue(round, volume, members) }
     }
     case 'queued': {
-      const nextMs = findBackupTurnMs(view, volume, round)
+      const nextMs = isStandIn(volume) ? undefined : findBackupTurnMs(view, volume, round)
       if (nextMs !== undefined) return wait('it waits for its turn', nextMs)
       return { volumes: [withStage(volume, 'sending', now)] }
     }
