@@ -1,6 +1,6 @@
 /**
  * Finds the published TCP ports on which a running task does not listen, although it has had the time.
- * `observations.ts` reports them, and `manager/problems/unanswered.ts` makes them a problem.
+ * `observations.ts` reports them, and `manager/problems/ports.ts` makes them a problem.
  */
 import type { Observation } from '../engine/runtime/observation.ts'
 import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'

@@ -23,7 +23,7 @@ test('the status shows a difference until the user names the home as the good co
   const [, command = ''] = /keep it with 'tsswarm (.*?)'/s.exec(before) ?? []
   const told = await run(`${command.replace(/\s+/g, ' ')} --yes`)
 
-  expect(before).not.toMatch(/in sync|no synced write/)
+  expect(before).not.toMatch(/in sync|unsynced writes/)
   expect(told).toContain('Volume shop_files keeps the copy on')
   expect(await run('volume status shop_files')).not.toContain('keep it with')
 })

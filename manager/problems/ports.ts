@@ -1,10 +1,14 @@
-/** Finds the services with a published port that a node could not open, or that mirrors need. */
+/** Finds the services with a published port that a node could not open, that no program listens on, or that mirrors need. */
+import type { Service, Task } from '../../proto/gen/objects.ts'
 import { MIRROR_PORTS } from '../../rules/data/mirror.ts'
+import { listPublishedTargets } from '../../rules/routes/declared-ports.ts'
 import { listMirrorRivals } from '../model/claims/ports.ts'
 import { CLAIMS } from '../model/claims/table.ts'
 import { findClosedPorts, listClosedPorts } from '../model/closed-ports.ts'
 import { listPorts } from '../model/networks.ts'
 import { nameOfNode } from '../model/node.ts'
+import { getState } from '../model/task.ts'
+import type { View } from '../store/view.ts'
 import { formatNodes } from './broken-links.ts'
 import type { Facts } from './facts.ts'
 import { type Problem, subjectOfService } from './problem.ts'
@@ -59,4 +63,38 @@ export function findMirrorPortProblems({ view }: Facts): readonly Problem[] {
       fix: 'publish a port outside of that range',
     }
   })
+}
+
+/** The nodes report a task that runs, but does not listen. */
+export function findUnansweredProblems({ view, suspects }: Facts): readonly Problem[] {
+  return suspects.flatMap((service) => checkAnswers(view, service) ?? [])
+}
+
+function checkAnswers(view: View, service: Service): Problem | undefined {
+  const published = listPublishedTargets(listPorts(service))
+  if (published.length === 0) return undefined
+  const listClosed = ({ status }: Task): readonly number[] =>
+    published.filter((port) => status?.activity?.unansweredPorts.includes(port))
+  const running = [...view.tasks.by('service', service.id)].filter(
+    (task) => task.desiredState === 'running' && getState(task) === 'running',
+  )
+  const silent = running.filter((task) => listClosed(task).length > 0)
+  if (silent.length === 0) return undefined
+  // Many files publish a port that their program never uses, beside one that works.
+  const isBroken = (task: Task): boolean =>
+    listClosed(task).length === published.length ||
+    listClosed(task).some((port) => task.succession?.listeningPorts.includes(port))
+  const ports = [...new Set(silent.flatMap(listClosed))]
+  const subject = subjectOfService(service)
+  const who =
+    running.length === 1 ? 'its task runs' : `${silent.length} of its ${running.length} tasks run`
+  return {
+    key: `unanswered ${service.id}`,
+    check: 'services',
+    severity: silent.some(isBroken) ? 'problem' : 'warning',
+    subject,
+    title: `"${subject.name}" does not answer on a published port`,
+    cause: `${who}, but nothing listens on TCP ${ports.length === 1 ? 'port' : 'ports'} ${ports.join(', ')} for other hosts`,
+    fix: `read its logs: tsswarm service logs ${subject.name}. If it uses another port, publish that one. If it needs more than five minutes to start, give it a health check`,
+  }
 }

@@ -18,7 +18,7 @@ import { findNetworkProblems } from './networks.ts'
 import { findNodeProblems } from './nodes.ts'
 import { findNotificationProblems } from './notifications.ts'
 import { findOverlayProblems } from './overlay.ts'
-import { findMirrorPortProblems, findPortProblems } from './ports.ts'
+import { findMirrorPortProblems, findPortProblems, findUnansweredProblems } from './ports.ts'
 import type { Problem } from './problem.ts'
 import { findQuotaProblems } from './quotas.ts'
 import { findDeploymentProblems } from './routing/deployments.ts'
@@ -26,7 +26,6 @@ import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
 import { findPreviewProblems, findVariableProblems } from './stack-settings.ts'
-import { findUnansweredProblems } from './unanswered.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
