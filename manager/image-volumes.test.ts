@@ -178,6 +178,20 @@ test('a one-time service that a rollback has spared does not run again for its f
   expect(swarm.deploy({ task }).running('shop_db')).toEqual([])
 })
 
+test('an update that removes the mount is told that it stays', () => {
+  const swarm = new Swarm()
+  swarm.create('db', BARE)
+  const { id, meta } = swarm.service('db')
+  const update = { id, version: meta?.version ?? 0, spec: specOf('db', BARE) }
+
+  const { warnings } = swarm.send({
+    kind: 'serviceUpdate',
+    serviceUpdate: { ...emptyServiceUpdate, ...update },
+  })
+
+  expect(warnings).toEqual([expect.stringMatching(/^volume db-db-\w+-1 stays at \/var\/lib\/db/)])
+})
+
 test('a preview lists the volume as its own', () => {
   const swarm = new Swarm().deploy({}, { expiresMs: DAY_MS })
 

@@ -44,7 +44,7 @@ import { previousSpecOf } from '../model/history/service-history.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { isScheduled } from '../model/mode.ts'
 import { withDefaultFence } from '../model/mounts/default-fence.ts'
-import { withFormerKept } from '../model/mounts/kept-volumes.ts'
+import { listStayingMounts, withFormerKept } from '../model/mounts/kept-volumes.ts'
 import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
@@ -134,7 +134,9 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
   const { spec: sent = emptyServiceSpec, registryAuthFrom, canary = '' } = request
   const spec = isFromFile(sent) ? keepFollowedImage(service, sent) : sent
   const changes = changeSpec(view, { service, spec, registryAuthFrom, canary }, context)
-  return { changes: withDependents(view, changes, context.now), reply: { id: service.id } }
+  const warnings = listStayingMounts(service, spec, context.acceptedLosses)
+  const reply = warnings.length === 0 ? { id: service.id } : { id: service.id, warnings }
+  return { changes: withDependents(view, changes, context.now), reply }
 }
 
 /**

@@ -4,6 +4,7 @@
  * has the slot, so a further replica gets its own files, as with Docker Compose.
  */
 import { PREVIEW_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { cleanMountPath, isAnonymousData } from '../../../rules/data/image-volumes.ts'
 import { checksumOf } from '../../../rules/reasons/codes.ts'
@@ -85,6 +86,21 @@ export function withFormerKept(
     return !isDropped && !isRemounted && !mount.volumeLabels.has(UNNAMED_LABEL)
   })
   return withMounts(spec, kept)
+}
+
+/** Tells a user whose update leaves out a kept volume that it stays. A stack's file always leaves it out. */
+export function listStayingMounts(
+  { spec: before }: Pick<Service, 'spec'>,
+  spec: ServiceSpec,
+  dropped: readonly string[] | undefined,
+): readonly string[] {
+  if (before === undefined || before.annotations?.labels.has(STACK_LABEL)) return []
+  return listMounts(withFormerKept(before, spec, dropped))
+    .filter(({ target }) => findMount(spec, target) === undefined)
+    .map(({ source, target }) => {
+      const name = nameInSlot(source, 1)
+      return `volume ${name} stays at ${target}, because an image has declared a VOLUME there: mount a tmpfs in its place, or, if the image no longer does, add --accept-loss ${name}`
+    })
 }
 
 function withMounts(spec: ServiceSpec, kept: readonly Mount[]): ServiceSpec {
