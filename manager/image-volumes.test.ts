@@ -262,6 +262,12 @@ describe('a task that runs with an anonymous volume', () => {
     )
   })
 
+  test('is told to fill the volume that the file now mounts there', () => {
+    expect(() => start().deploy({ mounts: [volumeMount('own', { target: PATH })] })).toThrow(
+      /volume import own DIR.*--accept-loss own/,
+    )
+  })
+
   test('gets a successor with the volume that the refusal has named', () => {
     const swarm = start()
     const name = new Swarm().deploy().mounted().flat()

@@ -5,7 +5,8 @@
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Loss } from '../../../rules/data/accepted-losses.ts'
-import { listUnkeptPaths } from '../../../rules/data/image-volumes.ts'
+import { cleanMountPath, listUnkeptPaths } from '../../../rules/data/image-volumes.ts'
+import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
@@ -32,18 +33,26 @@ export function listUnkeptLosses(view: View, changes: readonly Change[]): readon
     }
     return [...view.tasks.by('service', before.id)]
       .filter(ends)
-      .flatMap((task) => describeLosses(before, task))
+      .flatMap((task) => describeLosses(after, task))
   })
 }
 
+/** `spec` is that of the task's successor. */
 function describeLosses({ spec }: Service, task: Task): readonly Loss[] {
   const declared = task.status?.container?.imageVolumes ?? []
+  const name = spec?.annotations?.name
   return listUnkeptPaths(task.spec?.container?.mounts ?? [], declared).map((path) => {
-    const volume = nameInSlot(nameKeptSource(spec, path), 1)
-    const container = `${spec?.annotations?.name}.${task.slot}.${task.id}`
+    const next = spec?.task?.container?.mounts.find(({ target }) => cleanMountPath(target) === path)
+    const source = (next?.type === 'volume' && next.source) || nameKeptSource(spec, path)
+    const volume = nameInSlot(source, 1)
+    const loss = `${name} would lose its files in ${path}, which are in an anonymous volume of its running task`
+    const copy = `'tsswarm cp -a ${name}.${task.slot}.${task.id}:${path} DIR'`
+    const fill = `, and fill its next volume with 'tsswarm volume import ${volume} DIR'`
+    const hasVolume =
+      next === undefined || (next.type === 'volume' && next.volumeOptions.size === 0)
     return {
-      volume,
-      text: `${spec?.annotations?.name} would lose its files in ${path}, which are in an anonymous volume of its running task: to keep them, first stop the writes to it, and fill its next volume with 'tsswarm cp -a ${container}:${path} DIR' and 'tsswarm volume import ${volume} DIR'`,
+      volume: VOLUME_NAME.test(volume) ? volume : nameInSlot(nameKeptSource(spec, path), 1),
+      text: `${loss}: to keep them, first stop the writes to it, copy them as root with ${copy}${hasVolume ? fill : ''}`,
     }
   })
 }
