@@ -171,7 +171,9 @@ function awaitStop(moment: Moment, members: Volumes, rewind: Rewind): Volumes | 
 /** A restore keeps the present copy aside, so only a volume that changes in place needs the checkpoint. */
 function awaitSave(moment: Moment, members: Volumes): Volumes {
   const { view } = moment
-  if (members.some((volume) => stateOf(volume).wish ?? stateOf(volume).round)) return members
+  // Any other wish waits for the end of the rewind.
+  if (members.map(stateOf).some(({ wish, round }) => wish?.cause === 'rewind' || round))
+    return members
   const saved = members.map((volume) => {
     const { points, rewind } = stateOf(volume)
     const own = points.findLast(

@@ -58,6 +58,7 @@ export function withBackupResult(
   const needsCheck = isUnchecked || isRepair
   const made = {
     succeededWallMs: operation.startedWallMs,
+    succeededMs: operation.startedMs,
     snapshot: operation.snapshot,
     repository,
     owedWallMs: settlesDebt(operation, before) ? 0 : before.owedWallMs,

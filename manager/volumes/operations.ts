@@ -95,7 +95,8 @@ export function beginOperation(
       .filter(({ nodeId }) => plan.kind !== 'promote' || nodeId !== plan.nodeId)
       .map((_standby, at) => volume.lastEpoch + 1 + at)
     const epoch = makes === 'no-copy' ? 0 : volume.lastEpoch + spareEpochs.length + 1
-    const begun = { id, epoch, spareEpochs, stopsTasks: true, startedWallMs: wallMs, phaseMs: now }
+    const times = { startedWallMs: wallMs, startedMs: now, phaseMs: now }
+    const begun = { id, epoch, spareEpochs, stopsTasks: true, ...times }
     return {
       ...volume,
       lastEpoch: Math.max(epoch, volume.lastEpoch),

@@ -76,7 +76,8 @@ function describeLoss(
   if (savedWallMs === 0) return { rescue: 'none', lossMs: undefined, loss: 'all data' }
   const flaw = findFlaw(backups)
   if (flaw) return { rescue: 'none', lossMs: undefined, loss: `all data, because ${flaw}` }
-  const lossMs = Math.max(0, at.wallMs - savedWallMs)
+  // The wall clock can go back.
+  const lossMs = Math.max(0, at.wallMs - savedWallMs, at.now - (backups.succeededMs || at.now))
   const caveats = [
     backups.method === 'live' ? ', whose files were changing while they were read' : '',
     volume.settings?.backup?.exclude.length ? '; it lacks the excluded files' : '',
