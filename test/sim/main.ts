@@ -13,7 +13,7 @@
  */
 import { createHash } from 'node:crypto'
 import { parseArgs } from 'node:util'
-import { searchCareless } from './careless/search.ts'
+import { replayCareless, searchCareless } from './careless/search.ts'
 import { Coverage, VOLUME_LINES } from './coverage.ts'
 import { huntAll, huntOne, SEEDS_MAX } from './mutants/hunt.ts'
 import { runRange, type SeedResult } from './runner.ts'
@@ -55,7 +55,7 @@ async function main(): Promise<boolean> {
   if (values.seed !== undefined) {
     if (values.seeds !== undefined || values.from !== undefined) misused('--seed is for one seed')
     const seed = numberOf('seed', values.seed)
-    return values.careless ? sumUp(1, searchCareless(seed, 1, values.trace)) : replay(seed)
+    return values.careless ? sumUp(1, await replayCareless(seed, values.trace)) : replay(seed)
   }
   if (values.trace) misused('--trace is for one seed')
   const from = numberOf('from', values.from ?? '1')
@@ -64,7 +64,7 @@ async function main(): Promise<boolean> {
     return huntAll({ from, count }, values.quick)
   }
   const count = numberOf('seeds', values.seeds)
-  if (values.careless) return sumUp(count, searchCareless(from, count, false))
+  if (values.careless) return sumUp(count, await searchCareless(from, count))
   if (values.solo) return searchSolo(from, count)
   if (values.mutant !== undefined) return huntOne(values.mutant, { from, count })
   return searchRange(from, count)

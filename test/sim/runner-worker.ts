@@ -6,7 +6,7 @@ import { parentPort } from 'node:worker_threads'
 import type { RunOutcome } from './simulator.ts'
 import { runSeed } from './simulator.ts'
 
-export type RunReport = { readonly outcome: RunOutcome; readonly cpuMs: number }
+export type RunReport<O = RunOutcome> = { readonly outcome: O; readonly cpuMs: number }
 
 parentPort?.on('message', (seed: number) => {
   const before = process.threadCpuUsage()

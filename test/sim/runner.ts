@@ -19,32 +19,40 @@ const LOOK_EVERY_MS = 20_000
  */
 const NURSERY_MB = 64
 
-export type SeedResult = {
+/** What the runner needs of an outcome. Only a seed that runs twice needs a hash. */
+type Outcome = { readonly violations: readonly string[]; readonly hash?: string }
+
+export type SeedResult<O = RunOutcome> = {
   readonly seed: number
   /**
    * The outcome of the run. It is undefined if the run did not finish, for example because its
    * worker thread crashed. `problems` then contains the reason.
    */
-  readonly outcome: RunOutcome | undefined
+  readonly outcome: O | undefined
   readonly problems: readonly string[]
   readonly cpuMs: number
 }
 
-export type RangeOptions = {
+export type RangeOptions<O = RunOutcome> = {
+  /** The program of the threads. The default runs the main simulation. */
+  readonly worker?: URL
   /**
    * Returns true if the simulation should be run twice with this seed, to check that both runs
    * produce the same trace.
    */
   readonly isTwice: (seed: number) => boolean
   /** Receives the results in seed order. Returning false stops the run. */
-  readonly onResult: (result: SeedResult) => boolean
+  readonly onResult: (result: SeedResult<O>) => boolean
   /** Node.js options for the worker threads, for example to load a module hook. */
   readonly execArgv?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
 
 /** Resolves when all seeds have run or `onResult` has returned false. */
-export function runRange(seeds: readonly number[], options: RangeOptions): Promise<void> {
+export function runRange<O extends Outcome = RunOutcome>(
+  seeds: readonly number[],
+  options: RangeOptions<O>,
+): Promise<void> {
   return new Promise((resolve) => new Range(seeds, options, resolve).start())
 }
 
@@ -56,10 +64,10 @@ type Job = { readonly seed: number; readonly isSecond: boolean; readonly notBy: 
  */
 type Lane = { worker: Worker | undefined; job: Job | undefined; timer: NodeJS.Timeout | undefined }
 
-type Run = RunReport | { readonly problem: string }
+type Run<O> = RunReport<O> | { readonly problem: string }
 
-class Range {
-  #options: RangeOptions
+class Range<O extends Outcome> {
+  #options: RangeOptions<O>
   #seeds: readonly number[]
   /** Seeds that no worker has started yet. */
   #jobs: Job[]
@@ -67,12 +75,12 @@ class Range {
    * Buffers each seed's finished runs until its result is reported. Some seeds run twice, so that
    * the two runs can be compared.
    */
-  #runs = new Map<number, { first?: Run; second?: Run }>()
+  #runs = new Map<number, { first?: Run<O>; second?: Run<O> }>()
   #reported = 0
   #lanes: Lane[] = []
   #done: () => void
 
-  constructor(seeds: readonly number[], options: RangeOptions, done: () => void) {
+  constructor(seeds: readonly number[], options: RangeOptions<O>, done: () => void) {
     this.#seeds = seeds
     this.#options = options
     this.#done = done
@@ -128,13 +136,14 @@ class Range {
   }
 
   #newWorker(lane: Lane): Worker {
-    const worker = startThread(new URL('./runner-worker.ts', import.meta.url), {
+    const program = this.#options.worker ?? new URL('./runner-worker.ts', import.meta.url)
+    const worker = startThread(program, {
       execArgv: [...process.execArgv, ...(this.#options.execArgv ?? [])],
       env: { ...process.env, ...this.#options.env },
       resourceLimits: { maxYoungGenerationSizeMb: NURSERY_MB },
     })
     const isCurrent = (): boolean => lane.worker === worker
-    worker.on('message', (report: RunReport) => {
+    worker.on('message', (report: RunReport<O>) => {
       if (isCurrent()) this.#finish(lane, report)
     })
     worker.on('error', (error: unknown) => {
@@ -147,7 +156,7 @@ class Range {
     return worker
   }
 
-  #finish(lane: Lane, run: Run): void {
+  #finish(lane: Lane, run: Run<O>): void {
     const { job, worker } = lane
     clearInterval(lane.timer)
     lane.job = undefined
@@ -190,7 +199,11 @@ class Range {
   }
 }
 
-function resultOf(seed: number, first: Run, second: Run | undefined): SeedResult {
+function resultOf<O extends Outcome>(
+  seed: number,
+  first: Run<O>,
+  second: Run<O> | undefined,
+): SeedResult<O> {
   const outcome = 'outcome' in first ? first.outcome : undefined
   return {
     seed,
@@ -203,7 +216,7 @@ function resultOf(seed: number, first: Run, second: Run | undefined): SeedResult
   }
 }
 
-function replayProblems(outcome: RunOutcome | undefined, second: Run): readonly string[] {
+function replayProblems(outcome: Outcome | undefined, second: Run<Outcome>): readonly string[] {
   if ('problem' in second) return [`its second run: ${second.problem}`]
   return outcome === undefined || outcome.hash === second.outcome.hash
     ? []

@@ -367,6 +367,11 @@ export class SimRuntime {
     this.#end(taskId, 137)
   }
 
+  /** Lets a container's program end by itself. */
+  exit(taskId: string, exitCode: number): void {
+    this.#end(taskId, exitCode)
+  }
+
   /** Simulates a power failure on the host. All running containers die without an exit code. */
   powerCut(): void {
     for (const [taskId, container] of this.#containers) {

@@ -47,7 +47,10 @@ function newRoutes(kind: Subject['kind']): readonly Route[] {
   ]
 }
 
-function toRewind(body: Input<'POST /stacks/:name/rewind'>['body']): CheckpointChange['action'] {
+/** Returns the request to the managers that carries out a plan. */
+export function toRewind(
+  body: Input<'POST /stacks/:name/rewind'>['body'],
+): CheckpointChange['action'] {
   const sources = body.Sources.map(({ Volume, At, Checkpoint = '', Backup = '' }) => {
     if ((Checkpoint === '') === (Backup === ''))
       throw refusal(`volume ${Volume} needs either a Checkpoint or a Backup`)

@@ -10,6 +10,7 @@ import {
   MIRROR_SEEDS_FROM,
   PREVIEW_SEEDS_FROM,
   PRODUCTION_SEEDS_FROM,
+  RELEASE_SEEDS_FROM,
 } from './swarm.ts'
 
 const SEEDS = [
@@ -20,6 +21,7 @@ const SEEDS = [
   ...Array.from({ length: 8 }, (_, at) => IMPORT_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => DISK_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => CHECKPOINT_SEEDS_FROM + at),
+  ...Array.from({ length: 8 }, (_, at) => RELEASE_SEEDS_FROM + at),
 ]
 
 test('the careless operator issues every command that is not declared to be harmless', async () => {
@@ -34,19 +36,22 @@ test('the careless operator issues every command that is not declared to be harm
   expect(Object.keys(ISSUED)).toEqual(expect.arrayContaining(Object.keys(ISSUED_AS)))
 })
 
-test.each(SEEDS)('the careless operator loses no write without being told (seed %i)', (seed) => {
-  const { violations, counts } = runCareless(seed)
+test.each(SEEDS)(
+  'the careless operator loses no write without being told (seed %i)',
+  async (seed) => {
+    const { violations, counts } = await runCareless(seed)
 
-  expect(violations).toEqual([])
-  expect(counts.get('acknowledged writes')).toBeGreaterThan(20)
-})
+    expect(violations).toEqual([])
+    expect(counts.get('acknowledged writes')).toBeGreaterThan(20)
+  },
+)
 
-test('a seed of the careless operator always gives the same trace', () => {
-  const play = (): readonly string[] => {
+test('a seed of the careless operator always gives the same trace', async () => {
+  const play = async (): Promise<readonly string[]> => {
     const lines: string[] = []
-    runCareless(7, (line) => lines.push(line))
+    await runCareless(RELEASE_SEEDS_FROM + 1, (line) => lines.push(line))
     return lines
   }
 
-  expect(play()).toEqual(play())
+  expect(await play()).toEqual(await play())
 })

@@ -1,10 +1,16 @@
 /** The careless operator's commands for checkpoints. `points.ts` judges their results. */
-import { refusal } from '../../../lib/errors.ts'
-import { findPoint, listPoints } from '../../../manager/model/checkpoints/points.ts'
-import { getDeployedWallMs } from '../../../manager/model/checkpoints/revisions.ts'
+
+import type { BackupListing } from '../../../api/backend.ts'
+import { toRewind } from '../../../api/routes/swarm/timelines.ts'
+import { planRewind } from '../../../api/timeline/rewind-plan.ts'
+import { getSubject } from '../../../api/timeline/subject.ts'
+import type { RewindWish } from '../../../api/timeline/target.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { listPoints } from '../../../manager/model/checkpoints/points.ts'
 import { listSet } from '../../../manager/model/checkpoints/sets.ts'
 import { getVolumeState } from '../../../manager/model/volumes/life-cycle.ts'
 import type { CheckpointChange } from '../../../proto/gen/checkpoints.ts'
+import { emptyStoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
 import {
@@ -12,29 +18,31 @@ import {
   type SwarmVolume,
   type VolumeChange,
 } from '../../../proto/gen/volumes.ts'
+import type { RewindPlan } from '../../../rules/api/timeline.ts'
 import { DISK_FAULTS, FAULTS, fillDisk, MIRROR_FAULTS } from './faults.ts'
-import type { Deeds, Operator } from './operator.ts'
+import type { LongDeeds, Operator } from './operator.ts'
 import { STACK } from './shop.ts'
+import type { Swarm } from './swarm.ts'
 import { backUpSwarm } from './swarm-commands.ts'
 
 type Subject = Pick<CheckpointChange, 'stack' | 'volume'>
 
-const SHOP: Subject = { stack: STACK, volume: '' }
+export const SHOP: Subject = { stack: STACK, volume: '' }
 /** The operator injects these faults during a rewind. */
 const MISHAPS = Object.entries({ ...FAULTS, ...MIRROR_FAULTS, ...DISK_FAULTS })
 
-export const CHECKPOINT_COMMANDS: Deeds = {
+export const CHECKPOINT_COMMANDS: LongDeeds = {
   'stack checkpoint': [6, takeCheckpoint],
   'volume checkpoint': [2, (operator) => take(operator, pickVolume(operator))],
-  'stack rollback --with-data': [
+  'stack rollback --with-data': [16, (operator) => goBack(operator, SHOP, {})],
+  'stack rollback --with-data --at': [
     16,
-    (operator) => goBack(operator, SHOP, getDeployedWallMs(operator.view, STACK)),
+    (operator) => goBack(operator, SHOP, pickPoint(operator)),
   ],
-  'stack rollback --with-data --at': [16, (operator) => goBack(operator, SHOP, pickTime(operator))],
   'stack rollback --with-data --at the undo point': [8, undo],
   'volume restore --at': [
     8,
-    (operator) => goBack(operator, pickVolume(operator), pickTime(operator)),
+    (operator) => goBack(operator, pickVolume(operator), pickPoint(operator)),
   ],
   'volume restore --at --as': [3, copy],
   'volume set --checkpoints': [2, turn],
@@ -85,10 +93,12 @@ function pickVolume(operator: Operator): Subject {
   return { stack: '', volume: operator.pickName() }
 }
 
-function pickTime(operator: Operator): number {
+/** Picks a time, or an entry of the timeline. */
+function pickPoint(operator: Operator): RewindWish {
   const { view, swarm, draw } = operator
   const points = listSet(view, STACK).flatMap((volume) => listPoints(view, volume))
-  return draw(swarm.wallMs() - draw(0, 30_000), ...points.map(({ asOfWallMs }) => asOfWallMs))
+  const time = new Date(swarm.group.wallMs - draw(0, 30_000)).toISOString()
+  return { Point: draw(time, ...points.map(({ id }) => id)) }
 }
 
 function take(operator: Operator, subject: Subject): void {
@@ -100,39 +110,66 @@ function change(operator: Operator, name: string, action: VolumeChange['action']
   operator.send({ kind: 'volumeChange', volumeChange: { name, action, version: undefined } })
 }
 
-/** Chooses the points as api/timeline/rewind-plan.ts does, and agrees to the loss. */
-export function goBack(operator: Operator, subject: Subject, atWallMs: number): void {
-  const { view, swarm, draw } = operator
-  const volumes = listSet(view, STACK).filter(({ name }) => (subject.volume || name) === name)
-  const choices = volumes.flatMap((volume) => {
-    const point = findPoint(view, volume, atWallMs)
-    const backup = swarm.backups.findLast(
-      ({ owner, wallMs, isEmpty, method }) =>
-        owner?.volumeId === volume.id && wallMs <= atWallMs && !isEmpty && method !== 'live',
-    )
-    const backupId = backup && backup.wallMs > (point?.wallMs ?? 0) ? backup.id : point?.backupId
-    const { wallMs = 0 } = (backupId === backup?.id ? backup : point) ?? {}
-    const asOfWallMs = point && backupId === point.backupId ? point.asOfWallMs : wallMs
-    if (backupId === undefined) return []
-    const checkpointId = backupId === '' ? (point?.id ?? '') : ''
-    return { source: { volume: volume.name, checkpointId, backupId, wallMs }, asOfWallMs }
-  })
-  if (choices.length === 0) throw refusal('there is no point from that time')
-  const sources = choices.map(({ source }) => source)
-  const asOfWallMs = Math.max(...choices.map((each) => each.asOfWallMs))
-  const rewind = { sources, asOfWallMs, expectedRevision: undefined, revision: 0 }
-  swarm.trace(`$ ${JSON.stringify(sources)}`)
+/**
+ * Asks the API for a plan, and agrees to it. If a failure has advised the command, `firstTryMs` is when
+ * the first of the failed deployments was sent.
+ */
+export async function goBack(
+  operator: Operator,
+  subject: Subject,
+  wish: RewindWish,
+  firstTryMs?: number,
+): Promise<void> {
+  const { swarm } = operator
+  const { plan, accepted } = await getPlan(operator, subject, wish, [])
+  const action = toRewind(plan.Request)
+  swarm.trace(`$ ${JSON.stringify([wish, plan.Revision, plan.Request, plan.Warnings])}`)
   operator.send(
-    {
-      kind: 'checkpointChange',
-      checkpointChange: { ...subject, action: { kind: 'rewind', rewind } },
-    },
+    { kind: 'checkpointChange', checkpointChange: { ...subject, action } },
     ({ id }) => {
-      swarm.points.asks(id, sources)
-      for (let left = draw(0, 1, 1, 2); left > 0; left--)
-        operator.later(operator.random.integer(draw(3_000, 8_000, 16_000)), () => disturb(operator))
+      swarm.points.asks(id, action?.kind === 'rewind' ? action.rewind.sources : [])
+      if (subject.stack) swarm.claims.asks(id, { plan, firstTryMs })
+      for (let left = operator.draw(0, 1, 1, 2); left > 0; left--) disturbSoon(operator)
     },
+    accepted,
   )
+}
+
+async function getPlan(
+  operator: Operator,
+  subject: Subject,
+  wish: RewindWish,
+  accepted: readonly string[],
+): Promise<{ readonly plan: RewindPlan; readonly accepted: readonly string[] }> {
+  const { view, swarm } = operator
+  const { stack, volume } = subject
+  try {
+    const plan = await planRewind(
+      { listBackups: async ({ name }) => listBackups(swarm, name) },
+      { view, wallMs: swarm.group.wallMs },
+      getSubject(view, stack ? 'stack' : 'volume', stack || volume),
+      wish,
+      accepted,
+    )
+    return { plan, accepted }
+  } catch (error) {
+    const more = error instanceof SwarmError && operator.acceptLosses(error.message, accepted)
+    if (!more) throw error
+    return getPlan(operator, subject, wish, more)
+  }
+}
+
+export function disturbSoon(operator: Operator): void {
+  const delayMs = operator.random.integer(operator.draw(3_000, 8_000, 16_000))
+  operator.later(delayMs, () => disturb(operator))
+}
+
+function listBackups(swarm: Swarm, name: string): BackupListing {
+  if (swarm.isRepositoryDown) throw refusal('the repository does not answer', 'unavailable')
+  const backups = swarm.backups
+    .filter((each) => each.name === name)
+    .map((each) => ({ ...emptyStoredBackup, id: each.id, wallMs: each.wallMs, marks: each }))
+  return { nodeId: '', repository: '', backups: backups.toSorted((a, b) => a.wallMs - b.wallMs) }
 }
 
 function disturb(operator: Operator): void {
@@ -145,10 +182,10 @@ function disturb(operator: Operator): void {
   else operator.do(name, act)
 }
 
-function undo(operator: Operator): void {
-  const { points = [], outcomes = [] } = operator.findVolume(operator.pickName())?.checkpoints ?? {}
-  const { asOfWallMs } = operator.pick(points.filter(({ id }) => id === outcomes.at(-1)?.undoId))
-  goBack(operator, SHOP, asOfWallMs)
+function undo(operator: Operator): Promise<void> {
+  const { outcomes = [] } = operator.findVolume(operator.pickName())?.checkpoints ?? {}
+  const Point = operator.pick(outcomes.slice(-1).flatMap(({ undoId }) => undoId || []))
+  return goBack(operator, SHOP, { Point })
 }
 
 function copy(operator: Operator): void {

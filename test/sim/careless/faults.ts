@@ -38,11 +38,40 @@ export const DISK_FAULTS: Deeds = {
 
 export const CHECKPOINT_FAULTS: Deeds = { 'full disk': [5, fillDisk] }
 
+export const RELEASE_FAULTS: Deeds = {
+  'dead repository': [2, closeRepository],
+  'jump of the clock': [6, setClock],
+}
+
 /** Checkpoints give way to other files, and new ones may find no room for some time. */
 export function fillDisk(operator: Operator): void {
   const { swarm, draw } = operator
-  const { name, volumes } = draw(operator.pickHost(), operator.pick(swarm.hosts))
-  const fullMs = draw(0, 0, 0, ...AWAY_MS)
+  fill(operator, draw(operator.pickHost(), operator.pick(swarm.hosts)), draw(0, 0, 0, ...AWAY_MS))
+}
+
+/** No checkpoint finds room. A backup may or may not take its place. */
+export function fillDisks(operator: Operator): void {
+  const fullMs = operator.draw(20_000, 70_000)
+  for (const host of operator.swarm.hosts) fill(operator, host, fullMs)
+  if (operator.draw(true, false, false)) operator.do('dead repository', closeRepository)
+}
+
+function closeRepository(operator: Operator): void {
+  const awayMs = operator.draw(...AWAY_MS)
+  operator.note(`for ${awayMs} ms`)
+  operator.swarm.repositoryDownUntilMs = operator.swarm.schedule.nowMs + awayMs
+}
+
+/** The leader's clock jumps in either direction, or is set right again. */
+function setClock(operator: Operator): void {
+  const host = operator.pick([operator.swarm.group.leader ?? []].flat())
+  const offsetMs = operator.draw(0, -20_000, -60_000, -3_600_000, 20_000, 60_000, 3_600_000)
+  operator.note(`${host.name} is ${offsetMs} ms ahead`)
+  operator.swarm.setClock(host, offsetMs)
+}
+
+function fill(operator: Operator, { name, volumes }: Host, fullMs: number): void {
+  const { swarm, draw } = operator
   const evicted = volumes.checkpoints.evict(draw(1, 3, Infinity))
   operator.note(`${name} for ${fullMs} ms, without ${evicted.map(({ id }) => id)}`)
   swarm.points.evicted(evicted)

@@ -53,6 +53,11 @@ export class Group {
     return this.#leader?.host
   }
 
+  /** The time on the leader's clock. */
+  get wallMs(): number {
+    return this.#swarm.wallMs(this.leader?.nodeId)
+  }
+
   has({ nodeId }: Host): boolean {
     return this.members.some((member) => member.nodeId === nodeId)
   }
@@ -109,12 +114,17 @@ export class Group {
   write(
     body: WriteRequest['body'],
     caller: Caller<WriteReply>,
-    who: WriteRequest['caller'] = localCaller,
+    more: Partial<WriteRequest> = {},
   ): void {
     const id = ++this.#sequence
     if (this.#leader === undefined) caller(NO_LEADER)
     else this.#writes.set(id, caller)
-    this.#step({ kind: 'write', id, request: { caller: who, body }, isForwarded: false })
+    this.#step({
+      kind: 'write',
+      id,
+      request: { caller: localCaller, body, ...more },
+      isForwarded: false,
+    })
   }
 
   /** Returns the function that takes the agent's messages, and undefined for the session's end. */
@@ -187,6 +197,7 @@ export class Group {
     this.#step()
     this.#swarm.told.look(before, this.view)
     this.#swarm.checkpointWatcher?.look(before, this.view)
+    if (this.#swarm.checkpointWatcher) this.#swarm.claims.look(this.view)
   }
 
   #event(event: MainEvent): void {
@@ -237,7 +248,7 @@ export class Group {
   #now(): ManagerNow {
     return {
       monotonicMs: this.#swarm.schedule.nowMs,
-      wallMs: this.#swarm.wallMs(),
+      wallMs: this.wallMs,
       isOver: () => false,
     }
   }

@@ -19,6 +19,7 @@ import { describeHost } from '../host.ts'
 import { CALM_RATES, SimRuntime } from '../runtime.ts'
 import { VolumeHost } from '../volumes/host.ts'
 import type { Group } from './group.ts'
+import { MIGRATION, migrate } from './releases.ts'
 import type { Swarm } from './swarm.ts'
 
 const REFUSED = new SwarmError('unavailable', 'the manager does not answer')
@@ -44,6 +45,7 @@ export class Host {
   /** Whether the host is in a swarm. */
   isJoined = true
   hasPower = true
+  clockOffsetMs = 0
   /** The managers from whom the host has its latest orders. */
   orderedBy: Group | undefined
   readonly #swarm: Swarm
@@ -86,6 +88,10 @@ export class Host {
       },
     })
     this.volumes.onKill = (taskId) => this.runtime.kill(taskId)
+    this.volumes.onStart = (task) => {
+      swarm.claims.starts(task)
+      if (task.serviceAnnotations?.name === MIGRATION) migrate(swarm, this, task)
+    }
     this.runtime.onExit = (exit) => this.#step({ kind: 'exited', exit })
   }
 
@@ -354,6 +360,6 @@ export class Host {
 
   #now(): AgentNow {
     const { nowMs } = this.#swarm.schedule
-    return { nowMs, wallMs: this.#swarm.wallMs(), bootMs: nowMs }
+    return { nowMs, wallMs: this.#swarm.wallMs(this.nodeId), bootMs: nowMs }
   }
 }

@@ -124,6 +124,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
     copy.synced = copy.history
     const tenure = this.#ofCopy.get(copy)
     if (tenure !== undefined) tenure.last = copy.history
+    if (this.#swarm.checkpointWatcher) this.#swarm.claims.wrote(copy)
     this.#swarm.count('acknowledged writes')
   }
 

@@ -58,7 +58,7 @@ export function join(operator: Operator, host: Host): void {
     swarm.count('swarm join')
     host.startAs(nodeId)
   }
-  swarm.group.write({ kind: 'certificateIssue', certificateIssue }, start, emptyCaller)
+  swarm.group.write({ kind: 'certificateIssue', certificateIssue }, start, { caller: emptyCaller })
 }
 
 function setAvailability(operator: Operator): void {

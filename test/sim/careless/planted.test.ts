@@ -3,10 +3,13 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import type { Mutant } from '../mutants/mutant.ts'
-import { MIRROR_SEEDS_FROM } from './swarm.ts'
+import { MIRROR_SEEDS_FROM, RELEASE_SEEDS_EVERY, RELEASE_SEEDS_FROM } from './swarm.ts'
+
+/** These stories meet the bugs of deployments so often that the search stays short when they change. */
+const ABOUT_RELEASES = { from: RELEASE_SEEDS_FROM, step: RELEASE_SEEDS_EVERY }
 
 /** The search for each bug begins at the seed `from`. */
-const BUGS: readonly (Mutant & { readonly from: number })[] = [
+const BUGS: readonly (Mutant & { readonly from: number; readonly step?: number })[] = [
   {
     name: 'a restored swarm that does not search for newer copies',
     file: 'manager/restore/restored-state.ts',
@@ -80,6 +83,15 @@ const BUGS: readonly (Mutant & { readonly from: number })[] = [
     why: 'The managers still take the mirror for complete.',
     from: MIRROR_SEEDS_FROM,
   },
+  {
+    name: 'a rollback that takes a one-time service for a server',
+    file: 'manager/requests/stack-revisions.ts',
+    search: 'if (runsAgain(view, known, spec)) return',
+    replacement: 'if (false) return',
+    caughtBy: 'CO17: .* runs again',
+    why: 'A migration changes the data a second time.',
+    ...ABOUT_RELEASES,
+  },
 ]
 
 test.each(BUGS)('the careless operator finds $name', async (bug) => {
@@ -93,8 +105,8 @@ test.each(BUGS)('the careless operator finds $name', async (bug) => {
     } })
     const { runCareless } = await import('./story.ts')
     let found
-    for (let seed = bug.from; !found && seed < bug.from + 200; seed++)
-      found = runCareless(seed).violations.find((each) => new RegExp(bug.caughtBy).test(each))
+    for (let seed = bug.from; !found && seed < bug.from + 200; seed += bug.step ?? 1)
+      found = (await runCareless(seed)).violations.find((each) => new RegExp(bug.caughtBy).test(each))
     console.log(found)`
 
   const { stdout } = await promisify(execFile)(

@@ -1,6 +1,7 @@
 /** Tells scripted stories about a rewind that is under way when something else happens. */
 import { expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
+import { emptyStackDeploy } from '../../../proto/gen/control.ts'
 import type { VolumeChange } from '../../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
 import { withWrite } from '../volumes/writes.ts'
@@ -8,13 +9,15 @@ import { goBack, takeCheckpoint } from './checkpoint-commands.ts'
 import type { Host } from './host.ts'
 import { Operator } from './operator.ts'
 import { deploy } from './service-commands.ts'
+import { newDatabase, type Shop, STACK } from './shop.ts'
 import { CHECKPOINT_SEEDS_FROM, Swarm } from './swarm.ts'
 import { backUpSwarm, restoreOn, setProduction } from './swarm-commands.ts'
 
 const NAME = 'shop_data'
+const SHOP: Shop = { names: [NAME], settings: undefined, stopAfterMs: 0, constraints: [] }
 
 /** Runs until the home has the order to go back. */
-function orderRewind(seed = CHECKPOINT_SEEDS_FROM) {
+async function orderRewind(seed = CHECKPOINT_SEEDS_FROM) {
   const swarm = new Swarm(seed, undefined)
   const operator = new Operator(swarm)
   const getVolume = () => defined(operator.findVolume(NAME), 'it is deployed')
@@ -25,14 +28,14 @@ function orderRewind(seed = CHECKPOINT_SEEDS_FROM) {
   swarm.run(2_000)
   setProduction(operator)
   swarm.run(1_000)
-  deploy(operator, { names: [NAME], settings: undefined, stopAfterMs: 0, constraints: [] })
+  deploy(operator, SHOP)
   swarm.run(30_000)
   takeCheckpoint(operator)
   swarm.run(30_000)
   backUpSwarm(operator)
   const home = defined(swarm.findHost(getVolume().nodeId), 'it has a home')
   const copy = defined(home.volumes.disk.findInPlace(NAME), 'the home has it')
-  goBack(operator, { stack: '', volume: NAME }, swarm.wallMs())
+  await goBackNow(operator)
   const isOrdered = () => getVolume().checkpoints?.jobs.some(({ step }) => step === 'rewind')
   for (let left = 400; left > 0 && !isOrdered(); left--) {
     const tickMs = swarm.schedule.nowMs + 250
@@ -41,6 +44,11 @@ function orderRewind(seed = CHECKPOINT_SEEDS_FROM) {
     for (const host of swarm.hosts) host.tick()
   }
   return { swarm, operator, home, copy, getVolume }
+}
+
+function goBackNow(operator: Operator): Promise<void> {
+  const Point = new Date(operator.swarm.wallMs()).toISOString()
+  return goBack(operator, { stack: '', volume: NAME }, { Point })
 }
 
 /** Returns the other hosts. */
@@ -54,8 +62,8 @@ function cutOff(swarm: Swarm, host: Host): readonly Host[] {
 }
 
 /** The home has the order to go back, but its disk hangs. It does not reach the restored swarm. */
-function restoreDuringRewind() {
-  const { swarm, operator, home, copy, getVolume } = orderRewind()
+async function restoreDuringRewind() {
+  const { swarm, operator, home, copy, getVolume } = await orderRewind()
   const { undoId, source } = defined(getVolume().checkpoints?.rewind, 'it is under way')
   const point = defined(
     home.volumes.checkpoints.find(copy.volumeId, source?.checkpointId ?? ''),
@@ -69,8 +77,8 @@ function restoreDuringRewind() {
   return { swarm, home, copy, point, undoId, getVolume }
 }
 
-test('a home that has not heard of a restore carries out its rewind, and keeps the undo point', () => {
-  const { swarm, home, copy, point, undoId, getVolume } = restoreDuringRewind()
+test('a home that has not heard of a restore carries out its rewind, and keeps the undo point', async () => {
+  const { swarm, home, copy, point, undoId, getVolume } = await restoreDuringRewind()
   const replaced = copy.history
 
   home.volumes.disk.heal()
@@ -87,8 +95,8 @@ test('a home that has not heard of a restore carries out its rewind, and keeps t
   expect(home.volumes.checkpoints.find(point.volumeId, undoId)?.history).toBe(replaced)
 })
 
-test('a home that has heard of a restore must not begin its rewind', () => {
-  const { swarm, home, copy, point } = restoreDuringRewind()
+test('a home that has heard of a restore must not begin its rewind', async () => {
+  const { swarm, home, copy, point } = await restoreDuringRewind()
 
   swarm.network.heal()
   swarm.run(30_000)
@@ -103,9 +111,9 @@ test('a home that has heard of a restore must not begin its rewind', () => {
   expect([...swarm.violations]).toEqual([expect.stringContaining('nobody has asked for that')])
 })
 
-test('a lost home carries out its rewind once its disk works again', () => {
+test('a lost home carries out its rewind once its disk works again', async () => {
   // This swarm has three managers.
-  const { swarm, home, getVolume } = orderRewind(CHECKPOINT_SEEDS_FROM + 1)
+  const { swarm, home, getVolume } = await orderRewind(CHECKPOINT_SEEDS_FROM + 1)
   home.volumes.disk.hangsUntilMs = Infinity
   swarm.run(1_000)
   cutOff(swarm, home)
@@ -119,8 +127,50 @@ test('a lost home carries out its rewind once its disk works again', () => {
   expect(swarm.counts.get('copies that are overwritten')).toBe(2)
 })
 
-test('a switch of sides right after a cancelled rewind starts no task on a half-written file', () => {
-  const { swarm, operator, home, copy, getVolume } = orderRewind()
+test('a lost home carries out its rewind after the volume has gone back to another point', async () => {
+  const { swarm, operator, home, getVolume } = await orderRewind(CHECKPOINT_SEEDS_FROM + 1)
+  home.volumes.disk.hangsUntilMs = Infinity
+  swarm.run(1_000)
+  cutOff(swarm, home)
+  swarm.run(120_000)
+  takeCheckpoint(operator)
+  swarm.run(30_000)
+  await goBackNow(operator)
+  swarm.run(60_000)
+  expect(getVolume().checkpoints?.outcomes).toMatchObject([{ error: '' }, { error: '' }])
+
+  home.volumes.disk.heal()
+  swarm.run(10_000)
+
+  expect([...swarm.violations]).toEqual([])
+  expect(swarm.counts.get('copies that are overwritten')).toBe(3)
+})
+
+test('a deployment that comes while a volume saves its present data does not hold the rewind up', async () => {
+  const { swarm, operator, getVolume } = await orderRewind()
+  swarm.run(30_000)
+  await goBackNow(operator)
+  const isSaving = () => getVolume().checkpoints?.round?.point?.cause === 'rewind'
+  for (let left = 400; left > 0 && !isSaving(); left--) swarm.run(250)
+  const services = [newDatabase(SHOP, 'postgres:18')]
+  operator.send({
+    kind: 'stackDeploy',
+    stackDeploy: { ...emptyStackDeploy, name: STACK, services },
+  })
+  swarm.run(250)
+  expect(getVolume().checkpoints).toMatchObject({
+    rewind: { phase: 'saving' },
+    wish: { cause: 'deployment' },
+  })
+
+  swarm.run(60_000)
+
+  expect(getVolume().checkpoints?.outcomes).toMatchObject([{ error: '' }, { error: '' }])
+  expect([...swarm.violations]).toEqual([])
+})
+
+test('a switch of sides right after a cancelled rewind starts no task on a half-written file', async () => {
+  const { swarm, operator, home, copy, getVolume } = await orderRewind()
   const nodeId = defined(getVolume().mirror?.nodeId, 'it has a mirror')
   const ask = (action: VolumeChange['action']): void =>
     operator.send({

@@ -25,6 +25,8 @@ type Asked = {
   readonly source: RewindSource
   /** The time at which the managers have reported its end, or have lost their state. */
   endedMs?: number
+  /** The volume's epoch at the reported end. */
+  lastEpoch?: number
   /** The managers who were carrying it out when the swarm was restored. */
   lostWith?: Group
   /** The volume had this data just before the rewind first wrote to it. */
@@ -40,7 +42,7 @@ export class Points implements CheckpointWatcher {
   readonly #asked: Asked[] = []
   readonly #tasks = new Map<string, Task>()
   /** The changes that have given a service other tasks. */
-  readonly #updates: { serviceId: string; specVersion: number; wallMs: number }[] = []
+  readonly #updates: { serviceId: string; specVersion: number; atMs: number }[] = []
 
   constructor(swarm: Swarm) {
     this.#swarm = swarm
@@ -49,6 +51,10 @@ export class Points implements CheckpointWatcher {
   saved(point: Point): void {
     this.#saved.set(`${point.volumeId} ${point.id}`, point)
     if (point.history?.pending) this.#swarm.violation(`CO12: ${point.name} is saved half-written`)
+  }
+
+  listSaved(): readonly Point[] {
+    return [...this.#saved.values()]
   }
 
   /** A node has deleted these for lack of room. */
@@ -72,12 +78,15 @@ export class Points implements CheckpointWatcher {
   overwrites(copy: Copy, point: Point, note: Write): void {
     const { name, volumeId, history } = copy
     const { schedule, hosts, watcher } = this.#swarm
-    const asked = this.#asked.findLast((each) => each.volumeId === volumeId)
+    // After a failover, the former home may still carry out its order on the old copy.
+    const isLeft = copy.epoch < (this.#swarm.group.view.volumes.get(volumeId)?.epoch ?? 0)
+    const ofVolume = this.#asked.filter((each) => each.volumeId === volumeId)
+    const isOfCopy = ({ source, lastEpoch = 0 }: Asked): boolean =>
+      isLeft && source.checkpointId === point.id && copy.epoch <= lastEpoch
+    const asked = ofVolume.findLast(isOfCopy) ?? ofVolume.at(-1)
     const host = hosts.find(({ volumes }) => volumes.disk.list().includes(copy))
     // A restore cannot take an order back before the host has reconnected.
     const isUnheard = asked?.lostWith === host?.orderedBy
-    // After a failover, the former home may still carry out its order on the old copy.
-    const isLeft = copy.epoch < (this.#swarm.group.view.volumes.get(volumeId)?.epoch ?? 0)
     const isStillOrdered = asked?.lostWith === undefined ? isLeft : isUnheard
     const isOver = !isStillOrdered && schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
     if (asked?.source.checkpointId !== point.id || (isOver && !history?.rewoundTo)) {
@@ -117,7 +126,7 @@ export class Points implements CheckpointWatcher {
     for (const { id: serviceId, spec, specVersion } of view.services.list()) {
       const was = before.services.get(serviceId)
       if (was !== undefined && !isEqual(was.spec?.task?.container, spec?.task?.container))
-        this.#updates.push({ serviceId, specVersion, wallMs: this.#swarm.wallMs() })
+        this.#updates.push({ serviceId, specVersion, atMs: this.#swarm.schedule.nowMs })
     }
     for (const volume of view.volumes.list()) {
       const was = before.volumes.get(volume.id)?.checkpoints
@@ -146,14 +155,13 @@ export class Points implements CheckpointWatcher {
     swarm.count(point ? `checkpoints for ${cause}` : 'backups in the place of a checkpoint')
     if (point === undefined) return
     const wrong = (what: string): void => swarm.violation(`CO10: checkpoint ${id} ${what}`)
-    if (swarm.wallMs() - (swarm.schedule.nowMs - point.heldMs) < wallMs - 1)
-      wrong('is older than it says')
+    if (swarm.listTimes(wallMs).every((ms) => point.heldMs < ms - 1)) wrong('is older than it says')
     const task = this.#tasks.get(point.history?.taskId ?? '')
     const isTooNew = this.#updates.some(
       (each) =>
         each.serviceId === task?.serviceId &&
         each.specVersion <= task.specVersion &&
-        each.wallMs >= asOfWallMs,
+        swarm.listTimes(asOfWallMs).every((ms) => each.atMs >= ms),
     )
     if (isTooNew) wrong('has writes of a later deployment')
     if (isApart) return
@@ -180,6 +188,7 @@ export class Points implements CheckpointWatcher {
     swarm.trace(`${name}: the rewind ends: ${error || 'done'}`)
     if (asked === undefined || asked.endedMs !== undefined) return
     asked.endedMs = swarm.schedule.nowMs
+    asked.lastEpoch = epoch
     const { source, replaced } = asked
     swarm.count(`rewinds that ${error ? 'fail' : replaced ? 'succeed in place' : 'succeed'}`)
     if (replaced && !hasBegun) swarm.violation(`CO11: ${name} has changed, but is said not to`)

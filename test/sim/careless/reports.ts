@@ -18,7 +18,7 @@ export function checkOutlooks(swarm: Swarm): void {
     if (copy === undefined || isForgotten || swarm.told.perNode.has(name)) continue
     const { rescue, lossMs, loss } = getOutlook(view, volume, {
       now: view.timeMs,
-      wallMs: swarm.wallMs(),
+      wallMs: swarm.group.wallMs,
     })
     const others = swarm.hosts.filter((host) => host.nodeId !== nodeId)
     const saved =
@@ -27,7 +27,7 @@ export function checkOutlooks(swarm: Swarm): void {
       copy.history,
       saved.map(({ history }) => history),
     )
-    if (lossMs === undefined || getSpanMs(lost) <= lossMs) continue
+    if (lossMs === undefined || getSpanMs(lost) <= lossMs + swarm.unmeasuredMs) continue
     swarm.trace(`doctor says of ${name}: ${loss}; ${lost.length} writes are not saved`)
     swarm.violation(`CO8: doctor promises too much of the ${rescue} of ${name}`)
   }

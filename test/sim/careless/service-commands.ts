@@ -17,6 +17,7 @@ import {
   type TaskSpec,
 } from '../../../proto/gen/specs.ts'
 import type { Deeds, Operator } from './operator.ts'
+import { MIGRATION } from './releases.ts'
 import { newDatabase, newNeighbour, SECRET, type Shop, STACK } from './shop.ts'
 
 export const SERVICE_COMMANDS: Deeds = {
@@ -112,7 +113,11 @@ function edit(operator: Operator, change: (spec: ServiceSpec) => ServiceSpec | u
     spec,
     rollback: spec === undefined,
   }
-  operator.send({ kind: 'serviceUpdate', serviceUpdate })
+  operator.send({ kind: 'serviceUpdate', serviceUpdate }, () => {
+    // An update runs a migration again, once for each replica.
+    if (annotations?.name === MIGRATION)
+      operator.swarm.claims.allowRuns(task?.container?.image ?? '', 2)
+  })
 }
 
 function update(operator: Operator): void {

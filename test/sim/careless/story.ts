@@ -6,10 +6,11 @@
 
 import { CHECKPOINT_COMMANDS, checkRewindsEnd, takeCheckpoint } from './checkpoint-commands.ts'
 import { ISSUED } from './commands.ts'
-import { CHECKPOINT_FAULTS, DISK_FAULTS, FAULTS, MIRROR_FAULTS } from './faults.ts'
+import { CHECKPOINT_FAULTS, DISK_FAULTS, FAULTS, MIRROR_FAULTS, RELEASE_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
-import { Operator } from './operator.ts'
+import { type LongDeeds, Operator } from './operator.ts'
 import { PREVIEW_COMMANDS, PREVIEW_DATA_COMMANDS } from './preview-commands.ts'
+import { RELEASE_COMMANDS } from './release-commands.ts'
 import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
@@ -22,6 +23,8 @@ import {
 import { IMPORT_COMMANDS } from './volume-commands.ts'
 
 const ALWAYS = ['stack deploy', 'stack deploy --expires', 'stack rollback --with-data --at']
+/** The other deeds of a story that is about releases. */
+const BESIDE_RELEASES = ['stack rollback', 'service rollback', 'service update', 'reboot']
 const STORY_MS = 240_000
 const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
 /** The operator often comes to a fault only when the swarm has dealt with it. */
@@ -32,17 +35,21 @@ export type CarelessOutcome = {
   readonly counts: ReadonlyMap<string, number>
 }
 
-export function runCareless(seed: number, onTrace?: (line: string) => void): CarelessOutcome {
+export async function runCareless(
+  seed: number,
+  onTrace?: (line: string) => void,
+): Promise<CarelessOutcome> {
   const swarm = new Swarm(seed, onTrace)
   const operator = new Operator(swarm)
   try {
     setUp(operator)
-    play(operator)
+    await play(operator)
     repair(operator)
     if (swarm.checkpointWatcher) checkRewindsEnd(operator)
     if (swarm.hasMirrors) checkMirrors(swarm)
     if (swarm.hasPreviews) swarm.expiries.checkEnded()
     swarm.watcher.checkSwitches()
+    swarm.claims.checkPoints()
     for (const name of operator.shop.names) checkListing(swarm, name)
     swarm.told.checkNotifications()
   } catch (error) {
@@ -57,7 +64,7 @@ function setUp(operator: Operator): void {
   swarm.run(2_000)
   operator.do('secret create', createSecret)
   operator.do('notify add', addDestination)
-  if (swarm.hasProduction && operator.random.integer(4) > 0)
+  if (swarm.isAboutReleases || (swarm.hasProduction && operator.random.integer(4) > 0))
     operator.do('swarm update --production', setProduction)
   swarm.run(250)
   if (operator.random.integer(8) === 0) operator.do('backup create', backUpSwarm)
@@ -67,10 +74,32 @@ function setUp(operator: Operator): void {
   operator.do('backup create', backUpSwarm)
 }
 
-/** Each seed leaves out half of the deeds, so that the others meet more often. */
-function play(operator: Operator): void {
+async function play(operator: Operator): Promise<void> {
   const { swarm, draw } = operator
-  const deeds = Object.entries({
+  const deeds = Object.entries(listDeeds(swarm))
+    .filter(([name]) => isChosen(operator, name))
+    .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
+  while (swarm.schedule.nowMs < STORY_MS) {
+    const { name, act } = draw(...deeds)
+    checkOutlooks(swarm)
+    await operator.perform(name, act)
+    swarm.run(draw<number>(...(name in FAULTS ? FAULT_PAUSES_MS : PAUSES_MS)))
+  }
+  operator.isDone = true
+}
+
+/** Each seed leaves out half of the deeds, so that the others meet more often. */
+function isChosen({ swarm, random }: Operator, name: string): boolean {
+  if (swarm.isAboutReleases && name in RELEASE_COMMANDS) return true
+  const isOffered =
+    !swarm.isAboutReleases ||
+    BESIDE_RELEASES.includes(name) ||
+    [CHECKPOINT_COMMANDS, RELEASE_FAULTS].some((deeds) => name in deeds)
+  return isOffered && (ALWAYS.includes(name) || random.split(name).integer(2) === 0)
+}
+
+function listDeeds(swarm: Swarm): LongDeeds {
+  return {
     ...ISSUED,
     ...FAULTS,
     ...(swarm.hasMirrors && MIRROR_FAULTS),
@@ -83,16 +112,8 @@ function play(operator: Operator): void {
       ...CHECKPOINT_FAULTS,
       ...PREVIEW_DATA_COMMANDS,
     }),
-  })
-    .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
-    .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
-  while (swarm.schedule.nowMs < STORY_MS) {
-    const { name, act } = draw(...deeds)
-    checkOutlooks(swarm)
-    operator.do(name, act)
-    swarm.run(draw<number>(...(name in FAULTS ? FAULT_PAUSES_MS : PAUSES_MS)))
+    ...(swarm.hasReleases && { ...RELEASE_COMMANDS, ...RELEASE_FAULTS }),
   }
-  operator.isDone = true
 }
 
 function repair(operator: Operator): void {
@@ -100,6 +121,7 @@ function repair(operator: Operator): void {
   swarm.trace('all is repaired')
   swarm.network.heal()
   swarm.jobFailure = 0
+  swarm.repositoryDownUntilMs = 0
   for (const { volumes } of swarm.hosts) volumes.disk.heal()
   const run = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) {

@@ -114,7 +114,7 @@ function restore(operator: Operator): void {
 /** Restores any backup of the swarm on this host. `isNamed` chooses the survivors. */
 export function restoreOn(operator: Operator, host: Host, isNamed: (host: Host) => boolean): void {
   const { swarm, shop } = operator
-  const wallMs = swarm.wallMs()
+  const wallMs = swarm.wallMs(host.nodeId)
   const file = operator.pick(operator.files)
   const store = restoreStore(file.index, file.store)
   const view = store.view()
@@ -134,6 +134,7 @@ export function restoreOn(operator: Operator, host: Host, isNamed: (host: Host) 
   host.kill()
   swarm.told.loseState()
   swarm.points.loseState()
+  swarm.claims.loseState()
   for (const name of shop.names) {
     // The operator has set such a copy aside, and a survivor has the data that it chose instead.
     const isReplaced = ({

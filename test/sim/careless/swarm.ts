@@ -14,6 +14,7 @@ import { Schedule } from '../schedule.ts'
 import type { VolumeHost } from '../volumes/host.ts'
 import type { Backup, Surroundings } from '../volumes/surroundings.ts'
 import { drawBy } from '../workload/draw.ts'
+import { Claims } from './claims.ts'
 import { Expiries } from './expiries.ts'
 import { Group } from './group.ts'
 import { Host } from './host.ts'
@@ -35,6 +36,10 @@ export const IMPORT_SEEDS_FROM = 500_000
 export const DISK_SEEDS_FROM = 600_000
 /** In the stories from this seed on, hosts keep checkpoints, and the operator goes back to them. */
 export const CHECKPOINT_SEEDS_FROM = 700_000
+/** In the stories from this seed on, deployments run migrations, and the leader's clock jumps. */
+export const RELEASE_SEEDS_FROM = 800_000
+/** One in so many of those stories has little else. */
+export const RELEASE_SEEDS_EVERY = 4
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -48,6 +53,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly points: Points = new Points(this)
   /** Present only in the stories with checkpoints. */
   readonly checkpointWatcher: Points | undefined
+  readonly claims: Claims = new Claims(this)
   readonly expiries: Expiries = new Expiries(this)
   readonly violations: Set<string> = new Set()
   /** How often each command, fault and operation has occurred. */
@@ -63,11 +69,17 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly hasPreviews: boolean
   readonly hasImports: boolean
   readonly hasDiskFaults: boolean
+  readonly hasReleases: boolean
+  readonly isAboutReleases: boolean
   group: Group
   jobFailure: number
+  repositoryDownUntilMs = 0
+  /** By how much any clock has ever been ahead. */
+  readonly #offsetsMs = new Set([0])
   readonly #random: SeededRandom
   readonly #onTrace: ((line: string) => void) | undefined
   #splits = 0
+  readonly #firstClusterMs: number
 
   constructor(seed: number, onTrace: ((line: string) => void) | undefined) {
     this.#random = newSeededRandom(`careless ${seed}`)
@@ -78,6 +90,8 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.hasImports = seed >= IMPORT_SEEDS_FROM
     this.hasDiskFaults = seed >= DISK_SEEDS_FROM
     this.checkpointWatcher = seed >= CHECKPOINT_SEEDS_FROM ? this.points : undefined
+    this.hasReleases = seed >= RELEASE_SEEDS_FROM
+    this.isAboutReleases = this.hasReleases && seed % RELEASE_SEEDS_EVERY === 0
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }
@@ -98,10 +112,35 @@ export class Swarm implements Surroundings<VolumeHost> {
       newHostNode(host.nodeId, managers.includes(host) ? 'manager' : 'worker'),
     )
     this.group = new Group(this, storeWith({ clusters: [cluster], nodes }), managers)
+    this.#firstClusterMs = this.group.view.timeMs
   }
 
-  wallMs(): number {
-    return START_WALL_MS + Math.floor(this.schedule.nowMs)
+  get isRepositoryDown(): boolean {
+    return this.schedule.nowMs < this.repositoryDownUntilMs
+  }
+
+  /** Reads the clock of a node, or else a clock that is right. */
+  wallMs(nodeId?: string): number {
+    const { clockOffsetMs = 0 } = this.findHost(nodeId) ?? {}
+    return START_WALL_MS + Math.floor(this.schedule.nowMs) + clockOffsetMs
+  }
+
+  setClock(host: Host, offsetMs: number): void {
+    host.clockOffsetMs = offsetMs
+    this.#offsetsMs.add(offsetMs)
+  }
+
+  /** The cluster time stands still without a leader. If a clock is wrong too, nothing measures that time. */
+  get unmeasuredMs(): number {
+    const lagMs = this.schedule.nowMs - (this.group.view.timeMs - this.#firstClusterMs)
+    return Math.min(lagMs, Math.max(...this.#offsetsMs) - Math.min(...this.#offsetsMs))
+  }
+
+  /** Returns the simulated times at which a clock may have shown this. */
+  listTimes(wallMs: number): readonly number[] {
+    return [...this.#offsetsMs]
+      .map((offsetMs) => wallMs - START_WALL_MS - offsetMs)
+      .filter((ms) => ms >= 0 && ms <= this.schedule.nowMs)
   }
 
   newRandom(): SeededRandom {

@@ -2,6 +2,7 @@
  * The checkpoints of a simulated host, in the place of engine/volumes/checkpoints. A checkpoint is the
  * history of a copy at one instant. `jobs.ts` gives each step its time, and may let it fail.
  */
+import type { JobReport } from '../../../agent/volumes.ts'
 import type { CheckpointReader, CheckpointResult } from '../../../proto/gen/checkpoints.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Copy, Point, VolumeDisk } from './disk.ts'
@@ -29,6 +30,8 @@ type Begun = { readonly id: string; readonly copy: Copy; point?: Point }
 /** Each method that carries out a step returns its error, if it has one. */
 export class SimCheckpoints {
   readers: readonly CheckpointReader[] = []
+  /** Tells the running daemon's agent what the node has done without an order. */
+  report: ((volumeId: string, report: JobReport) => void) | undefined
   readonly #world: World
   readonly #host: Owner
   /** The checkpoints that are being made, by the volume's id. */
@@ -62,6 +65,7 @@ export class SimCheckpoints {
   reset({ volumeId, checkpoint }: VolumeOrder): void {
     this.giveUp(volumeId)
     this.#host.disk.pins.set(volumeId, checkpoint?.pinnedIds ?? [])
+    this.#host.disk.kept.set(volumeId, checkpoint?.keptIds ?? [])
   }
 
   giveUp(volumeId: string): void {
@@ -116,12 +120,20 @@ export class SimCheckpoints {
     }
   }
 
-  /** Deletes the oldest checkpoints that no rewind needs, and returns them. */
+  /** Deletes checkpoints that no rewind needs, the regular ones first, and returns them. */
   evict(count: number): readonly Point[] {
-    const { points, pins } = this.#host.disk
-    const free = this.#list().filter(({ volumeId, id }) => !pins.get(volumeId)?.includes(id))
-    for (const point of free.slice(0, count)) points.delete(point)
-    return free.slice(0, count)
+    const { points, pins, kept } = this.#host.disk
+    const rankOf = ({ volumeId, id }: Point): number => kept.get(volumeId)?.indexOf(id) ?? -1
+    const evicted = this.#list()
+      .filter(({ volumeId, id }) => !pins.get(volumeId)?.includes(id))
+      .sort((a, b) => rankOf(a) - rankOf(b))
+      .slice(0, count)
+    for (const point of evicted) points.delete(point)
+    for (const [volumeId, lost] of Map.groupBy(evicted, (point) => point.volumeId)) {
+      const finding = { lostCheckpointIds: lost.map(({ id }) => id), copiesDiffer: false }
+      this.report?.(volumeId, { finding })
+    }
+    return evicted
   }
 
   verify(order: VolumeOrder, id: string): string | undefined {
@@ -164,6 +176,7 @@ export class SimCheckpoints {
     for (const volumeId of this.#begun.keys()) this.giveUp(volumeId)
     for (const copy of this.#rewriting) this.endRewind(copy, true)
     this.readers = []
+    this.report = undefined
   }
 
   get #nowMs(): number {

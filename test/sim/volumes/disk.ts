@@ -78,6 +78,8 @@ export class VolumeDisk {
   readonly points: Set<Point> = new Set()
   /** The checkpoints that must not give way, by the volume's id. */
   readonly pins: Map<string, readonly string[]> = new Map()
+  /** These give way last, and in this order. */
+  readonly kept: Map<string, readonly string[]> = new Map()
   readonly moments: Map<string, Moment> = new Map()
   /** The ids of the volumes that have files in the staging area. */
   readonly staged: Set<string> = new Set()

@@ -11,6 +11,7 @@ import { emptyVolumeSupport, type Task, type VolumeSupport } from '../../../prot
 import type { VolumeHome, VolumeReader } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { RuntimeVolumes } from '../runtime.ts'
+import { SimBackupSnapshots } from './backup-snapshots.ts'
 import { SimCheckpoints } from './checkpoints.ts'
 import { type Copy, type Mark, type Moment, VolumeDisk } from './disk.ts'
 import { SimJob } from './jobs.ts'
@@ -37,8 +38,11 @@ export class VolumeHost implements RuntimeVolumes {
   /** Called when the result of `describe` has changed. */
   onChange: (() => void) | undefined
   onKill: ((taskId: string) => void) | undefined
+  /** Called for each container that starts, with or without a volume. */
+  onStart: ((task: Task) => void) | undefined
   readonly links: SimLinks
   readonly checkpoints: SimCheckpoints
+  readonly backupSnapshots: SimBackupSnapshots
   #described: VolumeSupport | undefined
   readonly #world: Surroundings<VolumeHost>
   /** What each running container has mounted, by its task's id. */
@@ -51,6 +55,7 @@ export class VolumeHost implements RuntimeVolumes {
     this.random = random
     this.links = new SimLinks(world, this)
     this.checkpoints = new SimCheckpoints(world, this)
+    this.backupSnapshots = new SimBackupSnapshots(world, this)
     this.hasBtrfs = random.integer(6) > 0
   }
 
@@ -66,6 +71,7 @@ export class VolumeHost implements RuntimeVolumes {
       restic: true,
       mirrors: this.#world.answers !== undefined,
       checkpoints: this.#world.checkpointWatcher !== undefined,
+      backupSets: this.#world.checkpointWatcher !== undefined,
     }
     this.#described = { ...emptyVolumeSupport, ...tools, volumes, listsCopies: true, copies }
     return this.#described
@@ -133,7 +139,9 @@ export class VolumeHost implements RuntimeVolumes {
     if (effect.kind === 'volume-cancel') this.#jobs.get(effect.jobId)?.cancel()
     else if (effect.kind === 'volume-homes') {
       this.homes = effect.homes
+      this.backupSnapshots.dropUnwanted()
       this.checkpoints.readers = effect.readers ?? []
+      this.checkpoints.report = report
       this.links.setOrders({ ...effect, report })
       for (const home of effect.homes) if (home.isClaimed) this.open(home)
     } else {
@@ -152,6 +160,7 @@ export class VolumeHost implements RuntimeVolumes {
     for (const job of this.#jobs.values()) job.abandon()
     this.#jobs.clear()
     this.homes = []
+    this.backupSnapshots.dropUnwanted()
     this.checkpoints.abandon()
     this.links.setOrders(undefined)
   }
@@ -182,6 +191,7 @@ export class VolumeHost implements RuntimeVolumes {
 
   /** Like Docker, the runtime creates the volumes that are missing. */
   started(task: Task): void {
+    this.onStart?.(task)
     if (this.isClone) return
     const count = this.disk.listNames().length
     const mounted = listVolumeMounts(task)
@@ -223,6 +233,13 @@ export class VolumeHost implements RuntimeVolumes {
     this.#mounted.delete(taskId)
   }
 
+  /** A migration writes through the running tasks of a service. Returns the copies that have changed. */
+  migrate(service: string, migration: string): readonly Copy[] {
+    return this.listMounted()
+      .filter(({ task }) => task.serviceAnnotations?.name === service)
+      .flatMap((mounted) => (this.#write(mounted, migration) ? mounted.copy : []))
+  }
+
   powerCut(): void {
     this.#mounted.clear()
     this.links.kill('server')
@@ -241,12 +258,15 @@ export class VolumeHost implements RuntimeVolumes {
     this.#world.schedule.after(WRITE_EVERY_MS, () => this.#writeOn(mounted, taskId))
   }
 
-  #write(mounted: Mounted): void {
+  #write(mounted: Mounted, migration?: string): boolean {
     const { task, copy, isWritable } = mounted
-    const history = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
-    if (!isWritable || this.checkpoints.isHeld(copy) || !this.links.pass(copy, history)) return
+    const write = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
+    const history = migration === undefined ? write : { ...write, migration }
+    if (!isWritable || this.checkpoints.isHeld(copy) || !this.links.pass(copy, history))
+      return false
     copy.synced = copy.history
     copy.history = history
     this.#world.watcher.wrote(this, mounted)
+    return true
   }
 }

@@ -4,10 +4,16 @@
  * cancelled, or die with its daemon. It can also succeed and then report a failure.
  */
 import type { JobReport } from '../../../agent/volumes.ts'
-import { type BackupFacts, emptyBackupFacts, emptyBackupOwner } from '../../../proto/gen/backups.ts'
+import {
+  type BackupFacts,
+  emptyBackupFacts,
+  emptyBackupOwner,
+  emptyStackMarks,
+} from '../../../proto/gen/backups.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
-import { chooseBackup } from '../../../rules/data/backup-choice.ts'
+import { CHANGING, chooseFitting } from '../../../rules/data/backup-sets.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import type { Fixed } from './backup-snapshots.ts'
 import type { Copy, Snapshot } from './disk.ts'
 import type { VolumeHost } from './host.ts'
 import type { Backup, Surroundings } from './surroundings.ts'
@@ -22,6 +28,7 @@ const HALF_WRITTEN = 'the volume was going back to a checkpoint that this node l
 const ASK_MAX_MS = 5_000
 const ASK_EVERY_MS = 250
 const UNREADABLE = "the home's disk cannot read the volume"
+const NO_REPOSITORY = 'the repository does not answer'
 
 /** A job's result, or its error. */
 type Result = JobReport | string
@@ -69,6 +76,7 @@ export class SimJob {
     if (this.#host.isClone) this.#end('the disk is broken')
     else if (kind === 'copy') this.#copy(this.#world.schedule.nowMs + ASK_MAX_MS)
     else if (kind === 'checkpoint') this.#runCheckpointStep()
+    else if (this.#needsRepository() && this.#world.isRepositoryDown) this.#end(NO_REPOSITORY)
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
     else if (kind === 'import') this.#transfer(() => this.#import())
@@ -80,12 +88,17 @@ export class SimJob {
     else this.#finish(() => (this.#findOwn() ? { usedBytes: 1 } : 'the copy is missing'))
   }
 
+  #needsRepository(): boolean {
+    const { kind, checkpointVolumeId } = this.#order
+    return ['backup', 'restore', 'probe', 'check', 'prune'].includes(kind) && !checkpointVolumeId
+  }
+
   #runCheckpointStep(): void {
     const [order, { checkpoints }] = [this.#order, this.#host]
     const { step, checkpointId: id = '', isAlone } = order.checkpoint ?? {}
     if (step !== 'hold' && step !== 'save') checkpoints.reset(order)
     if (step === 'prepare') this.#finish(() => checkpoints.prepare(order, id) ?? {})
-    else if (step === 'hold') this.#finish(() => checkpoints.hold(order, id) ?? {})
+    else if (step === 'hold') this.#finish(() => checkpoints.hold(order, id) ?? this.#followHold())
     else if (step === 'save') {
       this.#isApart = !checkpoints.release(order.volumeId) && !isAlone
       this.#transfer(() => checkpoints.save(order, id) ?? this.#drop())
@@ -98,6 +111,11 @@ export class SimJob {
       if (typeof begun === 'string') this.#end(begun)
       else this.#rewrite(...begun)
     }
+  }
+
+  #followHold(): Result {
+    this.#host.backupSnapshots.followHold(this.#order)
+    return {}
   }
 
   #drop(): Result {
@@ -332,15 +350,24 @@ export class SimJob {
   }
 
   #backUp(): void {
-    const { jobId, name, command, owner = emptyBackupOwner } = this.#order
-    const wallMs = this.#world.wallMs()
+    const { jobId, name, command, backupPart, owner = emptyBackupOwner } = this.#order
+    const wallMs = this.#world.wallMs(this.#host.nodeId)
     const copy = this.#findOwn()
     if (copy && !this.#host.checkpoints.finishRewind(copy)) {
       this.#end(HALF_WRITTEN)
       return
     }
-    const history = copy?.history
     const hasSnapshots = copy?.hasSnapshots || copy?.hasBlockFile
+    const fixed =
+      copy && hasSnapshots ? this.#host.backupSnapshots.use(copy, this.#order) : undefined
+    const { history, atMs } = fixed ?? { history: copy?.history, atMs: this.#world.schedule.nowMs }
+    if (fixed && backupPart?.stage === 'comparing') {
+      this.#finish(() => this.#compare(fixed))
+      return
+    }
+    // A restart of the daemon loses the set's snapshot.
+    const isAlone = fixed?.setId && !fixed.isKept
+    const stack = isAlone ? { ...emptyStackMarks, code: CHANGING } : backupPart?.marks
     const readsFiles = copy !== undefined && !hasSnapshots && command.length === 0
     // A clone can report the end of a running task, and only the node's own check helps then. Other
     // hosts lack that check here, so that it cannot hide a mistake of the managers.
@@ -351,25 +378,50 @@ export class SimJob {
     this.#transfer(() => {
       if (copy === undefined) return 'the copy is missing'
       if (copy.unreadable) return UNREADABLE
-      const id = Buffer.from(jobId).toString('hex')
+      if (this.#world.isRepositoryDown) return NO_REPOSITORY
+      const earlierId = stack?.members.get(owner.volumeId)
+      const id = earlierId || Buffer.from(jobId).toString('hex')
       if (readsFiles) this.#world.watcher.readFiles?.(id, copy, history)
       const method = hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
-      const backup: Backup = { id, name, history, owner, method, wallMs, isEmpty: !history }
-      this.#world.backups.push(backup)
+      const backup: Backup = {
+        id,
+        name,
+        history,
+        owner,
+        method,
+        wallMs,
+        atMs,
+        stack,
+        isEmpty: !history,
+      }
+      if (!earlierId) this.#world.backups.push(backup)
       // No backup is ever removed here, but the managers are to order prunes.
       const expiredIds = this.#order.care === 'none' ? ['gone'] : []
       return { snapshot: id, facts: { ...toFacts(backup), expiredIds } }
     })
   }
 
+  /** Names the volume's last backup if that has the same data and code. */
+  #compare({ history, pointId }: Fixed): Result {
+    const { volumeId, backupPart } = this.#order
+    const last = this.#world.backups.findLast(({ owner }) => owner.volumeId === volumeId)
+    const isSame = last && last.history === history && last.stack?.code === backupPart?.marks?.code
+    const facts = { ...emptyBackupFacts, stack: { ...emptyStackMarks, pointId } }
+    return { snapshot: isSame ? last.id : '', facts }
+  }
+
   #restore(): Result {
     const { sourceName: name, snapshot, terms, wantsSnapshots } = this.#order
     if (this.#order.checkpointVolumeId) return this.#extract()
-    const backups = this.#world.backups.filter((each) => each.name === name)
-    const backup = chooseBackup(backups, { repository: '/backups', name, snapshot, terms })
-    if (typeof backup === 'string') return backup
+    const backups = this.#world.backups.filter(
+      (each) => each.name === name || terms?.stack?.partners.has(each.owner.volumeId),
+    )
+    const chosen = chooseFitting(backups, { repository: '/backups', name, snapshot, terms })
+    if (typeof chosen === 'string') return chosen
+    const { backup, marks: stack, newerWallMs } = chosen
+    const facts = { ...toFacts(backup), stack, newerWallMs }
     const stored = this.#store(backup.history, wantsSnapshots)
-    return typeof stored === 'string' ? stored : { snapshot: backup.id, facts: toFacts(backup) }
+    return typeof stored === 'string' ? stored : { snapshot: backup.id, facts }
   }
 
   #extract(): Result {
@@ -501,6 +553,6 @@ export class SimJob {
   }
 }
 
-function toFacts({ wallMs, method, isEmpty }: Backup): BackupFacts {
-  return { ...emptyBackupFacts, wallMs, method, isEmpty }
+function toFacts({ wallMs, method, isEmpty, stack }: Backup): BackupFacts {
+  return { ...emptyBackupFacts, wallMs, method, isEmpty, stack }
 }

@@ -1,4 +1,5 @@
 /** What the volumes of a simulated host need from their cluster. `H` is the type of the hosts. */
+import type { StackMarks } from '../../../proto/gen/backups.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { MarkedBackup } from '../../../rules/data/backup-choice.ts'
@@ -10,7 +11,9 @@ export type Mounted = { readonly task: Task; readonly copy: Copy; readonly isWri
 
 /** A backup in the one repository that all hosts can reach. */
 export type Backup = MarkedBackup & {
-  readonly wallMs: number
+  readonly stack: StackMarks | undefined
+  /** The simulated time of its data. `wallMs` is from its node's clock. */
+  readonly atMs: number
   readonly name: string
   readonly history: History
 }
@@ -44,11 +47,13 @@ export interface Surroundings<H> {
   readonly backups: Backup[]
   /** The probability that a job fails now. */
   readonly jobFailure: number
+  readonly isRepositoryDown?: boolean
   readonly wereCloned?: ReadonlySet<string>
   /** Returns the volumes of the node `toId`, if its daemon answers the node `fromId`. */
   reach(fromId: string, toId: string): H | undefined
   /** Returns whether the host with this node id or address has power, and `fromId` reaches it. */
   answers?(fromId: string, to: string): boolean
-  wallMs(): number
+  /** Reads the clock of this node. */
+  wallMs(nodeId: string): number
   trace(line: string): void
 }

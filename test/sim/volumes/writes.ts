@@ -8,6 +8,8 @@ export type Write = {
   readonly count: number
   readonly atMs: number
   readonly taskId: string
+  /** Set if a migration has made this write through the task. It is the migration's image. */
+  readonly migration?: string
   /** Set if this write has ended a rewind to that checkpoint, whose history comes before it. */
   readonly rewoundTo?: string
   /** Set if this is the note of a rewind that is half-way. It is the write that will end it. */
