@@ -1,6 +1,7 @@
 /** Tests which writes the managers refuse because they would lose data, and which they let pass. */
 import { describe, expect, test } from 'vitest'
 import { MINUTE_MS } from '../lib/clock.ts'
+import { emptyVolumeOrder } from '../proto/gen/volumes.ts'
 import { REBOOT_LABEL } from '../rules/node-reports.ts'
 import { CheckpointSwarm } from '../test/checkpoint-swarm.ts'
 import { holding, VolumeSwarm, volumeMount, volumeNode } from '../test/volume-swarm.ts'
@@ -165,4 +166,13 @@ test('a switch to a copy that lacks writes needs the flag, or one that says the 
 
   expect(() => promote(false)).toThrow(FLAG)
   expect(promote(true).id).not.toBe('')
+})
+
+test('copies that differ keep the home from a drain, and both nodes from a removal', () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  const finding = { lostCheckpointIds: [], copiesDiffer: true }
+  swarm.finish('n2', { ...emptyVolumeOrder, volumeId: swarm.volume().id }, { finding })
+
+  expect(() => swarm.setAvailability('n1', 'drain')).toThrow('copies of volume data differ')
+  for (const id of ['n1', 'n2']) expect(() => swarm.removeNode(id)).toThrow(FLAG)
 })
