@@ -10,7 +10,8 @@ import {
   listLastPoints,
 } from '../../manager/model/checkpoints/revisions.ts'
 import { stateOf } from '../../manager/model/checkpoints/sets.ts'
-import { listRevisions } from '../../manager/model/stacks.ts'
+import { findPointBeforeFailures } from '../../manager/model/history/failed-tries.ts'
+import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
 import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
@@ -83,7 +84,12 @@ function getLastTry(view: View, subject: Subject): Target {
   const wallMs = getDeployedWallMs(view, name)
   const point = findById(view, subject, id)
   const former = findRevisionOf(view, name, point?.origin)
-  const first = former === undefined ? undefined : findFirstTryPoint(view, name, former)
+  const first =
+    (former === undefined ? undefined : findFirstTryPoint(view, name, former)) ??
+    listStackServices(view, name)
+      .flatMap((service) => findPointBeforeFailures(view, service) ?? [])
+      .sort((a, b) => a.takenMs - b.takenMs)
+      .find(({ takenMs }) => takenMs < (point?.takenMs ?? 0))
   if (first !== undefined)
     throw refusal(
       `a deployment of stack ${name} failed before the last one, and its changes to the data have stayed: add '--at ${first.id}' for the data of ${formatSecond(first.asOfWallMs)}, or '--at ${id || formatTime(wallMs)}' for that of ${formatSecond(wallMs)}`,

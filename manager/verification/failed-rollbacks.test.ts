@@ -1,9 +1,13 @@
-/** Tests the advice after a rollback whose older image refuses the data that the newer one has written. */
+/** Tests the advice after a rollback whose older image may refuse the data that the newer one has written. */
 import { expect, test } from 'vitest'
 import { findVerificationJson } from '../../api/stacks/verification-json.ts'
+import { planRewind } from '../../api/timeline/rewind-plan.ts'
+import { getSubject } from '../../api/timeline/subject.ts'
+import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyServiceUpdate } from '../../proto/gen/control.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import { listOwnVerifications } from '../model/history/verification.ts'
 import { listRevisions } from '../model/stacks.ts'
 
 const SHOP = {
@@ -42,4 +46,24 @@ test('a rollback that crashes names the way forward, and that way works', () => 
   swarm.pass(MINUTE_MS)
 
   expect(swarm.starts.at(-1)).toMatch(/^web v2/)
+})
+
+test('after failed updates of one service, the way back leads behind the first of them', async () => {
+  const swarm = new CheckpointSwarm().protect().open({ web: {} })
+  const advised = ['v2', 'v3'].map((image) => {
+    const { spec } = swarm.service('shop_web')
+    swarm.update('shop_web', { image, spec: { annotations: defined(spec?.annotations, 'a name') } })
+    crash(swarm, image)
+    const [, failed] = listOwnVerifications(swarm.service('shop_web')).values()
+    const command =
+      /^to return the data too, run: tsswarm stack rollback --with-data --at (\w+) shop$/
+    return swarm.read(command.exec(failed?.notes.at(-1) ?? '')?.[1])
+  })
+
+  expect(advised).toEqual(['v1', 'v1'])
+  const at = { view: swarm.view, wallMs: swarm.wallMs }
+  const backend = { listBackups: () => Promise.reject(new Error('no backup is needed')) }
+  await expect(planRewind(backend, at, getSubject(at.view, 'stack', 'shop'), {})).rejects.toThrow(
+    'failed before the last one',
+  )
 })

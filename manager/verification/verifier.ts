@@ -16,7 +16,13 @@ import { getFormerSpec, isRestorable } from '../model/history/former-specs.ts'
 import { runsAgain } from '../model/history/one-time.ts'
 import { getChangedMs } from '../model/history/result.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
-import { isUpgraded, listWaysForward, planUndo, undoUpdate } from '../model/history/undo.ts'
+import {
+  isUpgraded,
+  listWaysBack,
+  listWaysForward,
+  planUndo,
+  undoUpdate,
+} from '../model/history/undo.ts'
 import {
   isPending,
   isStack,
@@ -109,27 +115,24 @@ function verify(round: Round, subject: Subject, verification: Verification): Key
         verification.isAtomic || (!isStack(subject) && wasUndone(subject, verification))
       const obstacle = isUndone ? '' : verification.obstacle || judgement.obstacle
       const reason = limitText(judgement.reason)
-      const notes = listNotes(round, verification, culpritId)
-      const ended = end(round, verification, 'failed')
-      return store({ ...ended, reason, obstacle, culpritId, tasks, notes })
+      const failed = { ...end(round, verification, 'failed'), reason, obstacle, culpritId, tasks }
+      const notes = listNotes(round, { ...subject, verification: failed }, failed)
+      return store({ ...failed, notes: notes.slice(0, NOTES_MAX) })
     }
     default:
       return judgement satisfies never
   }
 }
 
-/** If only a route fails after a rollback, any of its services may be the cause. */
-function listNotes(
-  { view }: Round,
-  verification: Verification,
-  culpritId: string,
-): readonly string[] {
-  if (verification.change !== 'rollback') return verification.notes
-  return [...verification.specVersions.keys()]
+/** Returns the advice for a failure. That for the deployment of a stack comes with its rollback. */
+function listNotes({ view }: Round, subject: Subject, failed: Verification): readonly string[] {
+  const { change, specVersions, culpritId } = failed
+  if (change === 'deployment' && !isStack(subject)) return listWaysBack(view, subject)
+  // If only a route fails after a rollback, any of its services may be the cause.
+  return (change === 'rollback' ? [...specVersions.keys()] : [])
     .filter((id) => culpritId === '' || id === culpritId)
     .flatMap((id) => view.services.get(id) ?? [])
     .flatMap((service) => listWaysForward(view, service))
-    .slice(0, NOTES_MAX)
 }
 
 function awaitsData({ view }: Round, subject: Subject): boolean {

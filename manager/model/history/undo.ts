@@ -14,12 +14,14 @@ import { isSameProgram } from '../outdated-task.ts'
 import { listMissingReferences } from '../references.ts'
 import { findRouteObstacle } from '../routes/claims.ts'
 import { keepLogins, keepServiceLogins } from '../routes/kept-logins.ts'
-import { listRevisions, listStackServices } from '../stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { listWrittenMounts, rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
+import { listMounted } from '../volumes/homes.ts'
 import { withKeptFence } from '../volumes/kept-fence.ts'
 import { findUndoSwap } from '../volumes/swaps.ts'
+import { findPointBeforeFailures } from './failed-tries.ts'
 import { getFormerSpec, isRestorable } from './former-specs.ts'
 import { isOneTime, runsAgain } from './one-time.ts'
 import { isOwnFailure, type Moment } from './result.ts'
@@ -125,6 +127,21 @@ function findRollbackBlocker(view: View, service: Service): string | undefined {
   const { protocol, publishedPort } = taken.port
   // Those who read this message may not be allowed to see the other service.
   return `publishes port ${publishedPort}/${protocol}, which another service now uses`
+}
+
+/** Names the commands that return the data, if the failed change of this one service may have changed it. */
+export function listWaysBack(view: View, service: Service): readonly string[] {
+  const hasChangedData = isJob(service) || hasWrittenAsNew(view, service, service.previousSpec)
+  const point = hasChangedData ? findPointBeforeFailures(view, service) : undefined
+  if (point === undefined) return []
+  const stack = findStackName(service)
+  const commands =
+    stack === undefined
+      ? listMounted(view, service).map(
+          ({ volume }) => `tsswarm volume restore ${volume.name} --at ${point.id} --replace`,
+        )
+      : [`tsswarm stack rollback --with-data --at ${point.id} ${stack}`]
+  return commands.map((command) => `to return the data too, run: ${command}`)
 }
 
 /** Names the way back to the newer image, for a service that fails after a rollback. */
