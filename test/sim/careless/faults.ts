@@ -40,7 +40,7 @@ export const CHECKPOINT_FAULTS: Deeds = { 'full disk': [5, fillDisk] }
 
 export const RELEASE_FAULTS: Deeds = {
   'dead repository': [2, closeRepository],
-  'jump of the clock': [6, setClock],
+  'jump of the clock': [10, setClock],
 }
 
 /** Checkpoints give way to other files, and new ones may find no room for some time. */

@@ -92,6 +92,41 @@ const BUGS: readonly (Mutant & { readonly from: number; readonly step?: number }
     why: 'A migration changes the data a second time.',
     ...ABOUT_RELEASES,
   },
+  {
+    name: 'advice that forgets the earlier tries',
+    file: 'manager/model/history/undo.ts',
+    search: 'findFirstTryPoint(view, name, number)?.id',
+    replacement: 'undefined',
+    caughtBy: 'CO16: the advised way back returns the damage',
+    why: 'The point between two tries has the damage of the first one.',
+    ...ABOUT_RELEASES,
+  },
+  {
+    name: 'a deployment that goes on without a point',
+    file: 'manager/checkpoints/deployments.ts',
+    search: 'isRequired: true',
+    replacement: 'isRequired: false',
+    caughtBy: 'CO14: .* without a point before it',
+    why: 'With full disks and no repository, nothing can undo a migration.',
+    ...ABOUT_RELEASES,
+  },
+  {
+    name: 'a revision that is chosen by the clock',
+    file: 'api/timeline/choice.ts',
+    search: 'findRevisionOf(view, stack, point.origin)',
+    replacement: `listRevisions(view, stack)[0]?.history.find(
+      (each) => each.createdMs < point.asOfWallMs)?.number`,
+    also: [
+      {
+        search: 'import type { View }',
+        replacement: `import { listRevisions } from '../../manager/model/stacks.ts'
+          import type { View }`,
+      },
+    ],
+    caughtBy: 'CO15: .* never had that data',
+    why: 'After the clock has stepped back, the data gets the code of another time.',
+    ...ABOUT_RELEASES,
+  },
 ]
 
 test.each(BUGS)('the careless operator finds $name', async (bug) => {
@@ -105,8 +140,8 @@ test.each(BUGS)('the careless operator finds $name', async (bug) => {
     } })
     const { runCareless } = await import('./story.ts')
     let found
-    for (let seed = bug.from; !found && seed < bug.from + 200; seed += bug.step ?? 1)
-      found = (await runCareless(seed)).violations.find((each) => new RegExp(bug.caughtBy).test(each))
+    for (let at = 0; !found && at < 200; at++)
+      found = (await runCareless(bug.from + at * (bug.step ?? 1))).violations.find((each) => new RegExp(bug.caughtBy).test(each))
     console.log(found)`
 
   const { stdout } = await promisify(execFile)(

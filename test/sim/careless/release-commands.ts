@@ -7,7 +7,7 @@ import { nameOfSpec } from '../../../proto/object-name.ts'
 import { disturbSoon, goBack, SHOP } from './checkpoint-commands.ts'
 import { fillDisks } from './faults.ts'
 import type { LongDeeds, Operator } from './operator.ts'
-import { MIGRATION, newRelease, type Release } from './releases.ts'
+import { isDamaging, MIGRATION, newRelease, type Release } from './releases.ts'
 import { STACK } from './shop.ts'
 
 /** The operator interrupts a command that has no verdict after this time. */
@@ -23,7 +23,7 @@ export const RELEASE_COMMANDS: LongDeeds = {
     },
   ],
   'stack deploy --prune': [2, prune],
-  'stack deploy --again after a failure': [6, retry],
+  'stack deploy --again after a failure': [12, retry],
 }
 
 /** Returns the verdict, unless the deployment was refused or takes too long. */
@@ -34,7 +34,8 @@ function release(
 ): Verification | undefined {
   const { swarm } = operator
   const { migration, services } = given
-  const untilMs = swarm.schedule.nowMs + operator.draw(1_000, PATIENCE_MS, PATIENCE_MS, PATIENCE_MS)
+  const isPatient = isDamaging(migration) || operator.draw(true, true, true, false)
+  const untilMs = swarm.schedule.nowMs + (isPatient ? PATIENCE_MS : 1_000)
   const before = listRevisions(operator.view, STACK)[0]?.id
   let id: string | undefined
   swarm.trace(`$ ${migration}`)

@@ -90,11 +90,11 @@ async function play(operator: Operator): Promise<void> {
 
 /** Each seed leaves out half of the deeds, so that the others meet more often. */
 function isChosen({ swarm, random }: Operator, name: string): boolean {
-  if (swarm.isAboutReleases && name in RELEASE_COMMANDS) return true
+  if (swarm.isAboutReleases && (name in RELEASE_COMMANDS || name in RELEASE_FAULTS)) return true
   const isOffered =
     !swarm.isAboutReleases ||
     BESIDE_RELEASES.includes(name) ||
-    [CHECKPOINT_COMMANDS, RELEASE_FAULTS].some((deeds) => name in deeds)
+    name in CHECKPOINT_COMMANDS
   return isOffered && (ALWAYS.includes(name) || random.split(name).integer(2) === 0)
 }
 
