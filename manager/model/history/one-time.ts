@@ -6,6 +6,7 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
+import { getReplicas } from '../autoscaling/replicas.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { withFormerKept } from '../mounts/kept-volumes.ts'
 import { isSameProgram } from '../outdated-task.ts'
@@ -41,9 +42,8 @@ export function hasDoneItsWork(task: Task, slot: readonly Task[]): boolean {
 /** Returns whether going back to this spec would run a one-time service again. */
 export function runsAgain(view: View, service: Service, spec: ServiceSpec): boolean {
   const former = { ...service, spec, specVersion: 0 }
-  return (
-    replacesTasks(service, former) && isOneTime(former, [...view.tasks.by('service', service.id)])
-  )
+  const starts = replacesTasks(service, former) || getReplicas(former) > getReplicas(service)
+  return starts && isOneTime(former, [...view.tasks.by('service', service.id)])
 }
 
 /** Returns whether the rollback of this service alone would run it again. Unlike a stack's, it reruns a job. */

@@ -59,8 +59,12 @@ export class Claims {
 
   /** Records that the operator has asked for more runs of a migration. */
   allowRuns(image: string, count: number): void {
-    const { group, schedule, hosts } = this.#swarm
     this.#allowed.set(image, (this.#allowed.get(image) ?? 0) + count)
+  }
+
+  deploys(image: string): void {
+    const { group, schedule, hosts } = this.#swarm
+    this.allowRuns(image, 1)
     const hasData = ({ id: volumeId, epoch }: SwarmVolume): boolean =>
       hosts.some(({ volumes }) => volumes.disk.find({ volumeId, epoch })?.history)
     const guarded = [...group.view.volumes.list()].filter((each) => isGuarded(group.view, each))

@@ -43,7 +43,7 @@ function release(
   operator.send(
     { kind: 'stackDeploy', stackDeploy },
     () => {
-      swarm.claims.allowRuns(migration, 1)
+      swarm.claims.deploys(migration)
       id = listRevisions(operator.view, STACK)[0]?.id
     },
     accepted,

@@ -115,8 +115,8 @@ function edit(operator: Operator, change: (spec: ServiceSpec) => ServiceSpec | u
   }
   operator.send({ kind: 'serviceUpdate', serviceUpdate }, () => {
     // An update runs a migration again, once for each replica.
-    if (annotations?.name === MIGRATION)
-      operator.swarm.claims.allowRuns(task?.container?.image ?? '', 2)
+    if (annotations?.name === MIGRATION && mode?.kind === 'replicated')
+      operator.swarm.claims.allowRuns(task?.container?.image ?? '', mode.replicated.replicas)
   })
 }
 

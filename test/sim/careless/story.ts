@@ -92,9 +92,7 @@ async function play(operator: Operator): Promise<void> {
 function isChosen({ swarm, random }: Operator, name: string): boolean {
   if (swarm.isAboutReleases && (name in RELEASE_COMMANDS || name in RELEASE_FAULTS)) return true
   const isOffered =
-    !swarm.isAboutReleases ||
-    BESIDE_RELEASES.includes(name) ||
-    name in CHECKPOINT_COMMANDS
+    !swarm.isAboutReleases || BESIDE_RELEASES.includes(name) || name in CHECKPOINT_COMMANDS
   return isOffered && (ALWAYS.includes(name) || random.split(name).integer(2) === 0)
 }
 

@@ -1,0 +1,51 @@
+/** Tells scripted stories about releases with migrations. */
+import { expect, test } from 'vitest'
+import { listRevisions } from '../../../manager/model/stacks.ts'
+import { emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
+import { Operator } from './operator.ts'
+import { newRelease } from './releases.ts'
+import { type Shop, STACK } from './shop.ts'
+import { RELEASE_SEEDS_FROM, Swarm } from './swarm.ts'
+import { setProduction } from './swarm-commands.ts'
+
+const SHOP: Shop = { names: ['shop_data'], settings: undefined, stopAfterMs: 0, constraints: [] }
+
+/** The story has no random faults. It begins when the first release has passed. */
+function openShop(): Operator {
+  const operator = new Operator(new Swarm(RELEASE_SEEDS_FROM, undefined))
+  const { swarm } = operator
+  operator.isDone = true
+  swarm.jobFailure = 0
+  for (const host of swarm.hosts) host.start()
+  swarm.run(2_000)
+  setProduction(operator)
+  swarm.run(1_000)
+  deploy(operator, 1)
+  return operator
+}
+
+function deploy(operator: Operator, number: number, damages = false): void {
+  const { migration, services } = newRelease(SHOP, operator.draw, number, damages)
+  const stackDeploy = { ...emptyStackDeploy, name: STACK, services }
+  operator.send({ kind: 'stackDeploy', stackDeploy }, () =>
+    operator.swarm.claims.deploys(migration),
+  )
+  operator.swarm.run(60_000)
+}
+
+test('a rollback does not run a migration that an earlier rollback has left without replicas', () => {
+  const operator = openShop()
+  const { swarm } = operator
+  for (const { volumes } of swarm.hosts) volumes.disk.fullUntilMs = Infinity
+  swarm.repositoryDownUntilMs = Infinity
+  deploy(operator, 2)
+  expect(listRevisions(operator.view, STACK)[0]?.revision).toBe(3)
+  for (const { volumes } of swarm.hosts) volumes.disk.heal()
+
+  const stackRollback = { ...emptyStackRollback, name: STACK, revision: 1 }
+  operator.send({ kind: 'stackRollback', stackRollback })
+  swarm.run(60_000)
+
+  expect([...swarm.violations]).toEqual([])
+  expect(swarm.counts.get('runs of migrations')).toBe(1)
+})
