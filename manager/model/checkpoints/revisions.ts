@@ -69,13 +69,24 @@ export function findFirstTryPoint(
   stack: string,
   number: number,
 ): Checkpoint | undefined {
+  return listBeforeTries(view, stack, number)
+    .map((revision) => findFinalPoint(view, stack, revision))
+    .find(Boolean)
+}
+
+/** Returns whether the first of those deployments has no point before it, or none on a node that is up. */
+export function lacksFirstTryPoint(view: View, stack: string, number: number): boolean {
+  const [first] = listBeforeTries(view, stack, number)
+  return first !== undefined && findFinalPoint(view, stack, first) === undefined
+}
+
+/** Returns the revisions that those deployments have replaced, oldest first. */
+function listBeforeTries(view: View, stack: string, number: number): readonly number[] {
   const { verification } =
     listRevisions(view, stack).find((each) => each.verification?.rollbackRevision === number) ?? {}
-  if (verification === undefined) return undefined
+  if (verification === undefined) return []
   const { formerRevision } = verification
-  return (
-    findFirstTryPoint(view, stack, formerRevision) ?? findFinalPoint(view, stack, formerRevision)
-  )
+  return [...listBeforeTries(view, stack, formerRevision), formerRevision]
 }
 
 export function describeLostRevision(

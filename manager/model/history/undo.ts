@@ -7,7 +7,7 @@ import { nameOfSpec } from '../../../proto/object-name.ts'
 import { newMessage } from '../../../rules/reasons/codes.ts'
 import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
-import { findFinalPoint, findFirstTryPoint } from '../checkpoints/revisions.ts'
+import { findFinalPoint, findFirstTryPoint, lacksFirstTryPoint } from '../checkpoints/revisions.ts'
 import { findTakenPort } from '../claims/ports.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
@@ -56,11 +56,8 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   )
   const after = withServices(view, target, specs)
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
-  const point = findFinalPoint(view, name, number)?.id
-  const first = findFirstTryPoint(view, name, number)?.id
   const hasChangedData =
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
-  const command = `tsswarm stack rollback --with-data --at ${first ?? point} ${name}`
   const guarded = planKeptLogins(after, name, number)
   const notes = [
     ...guarded.notes,
@@ -72,12 +69,27 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
       ({ spec }) =>
         `service ${nameOfSpec(spec)} keeps its new version, which may have converted the database's files`,
     ),
-    ...(first && hasChangedData
-      ? ['an earlier try has failed too, so the next command returns the data from before that one']
-      : []),
-    ...((first ?? point) && hasChangedData ? [`to return the data too, run: ${command}`] : []),
+    ...(hasChangedData ? describeWayBack(view, name, number) : []),
   ]
   return { view: guarded.view, notes }
+}
+
+function describeWayBack(view: View, name: string, number: number): readonly string[] {
+  const first = findFirstTryPoint(view, name, number)?.id
+  const point = first ?? findFinalPoint(view, name, number)?.id
+  if (point === undefined) return []
+  const command = `tsswarm stack rollback --with-data --at ${point} ${name}`
+  if (lacksFirstTryPoint(view, name, number))
+    return [
+      `an earlier try has failed too, and no node that is up has a point from before it: 'tsswarm stack timeline ${name}' lists the older points`,
+      `to return the data with the changes of that try, run: ${command}`,
+    ]
+  return [
+    ...(first
+      ? ['an earlier try has failed too, so the next command returns the data from before that one']
+      : []),
+    `to return the data too, run: ${command}`,
+  ]
 }
 
 /**

@@ -128,7 +128,7 @@ export async function goBack(
     { kind: 'checkpointChange', checkpointChange: { ...subject, action } },
     ({ id }) => {
       swarm.points.asks(id, action?.kind === 'rewind' ? action.rewind.sources : [])
-      if (subject.stack) swarm.claims.asks(id, { plan, firstTryMs })
+      if (subject.stack) swarm.claims.asks(id, { plan, accepted, firstTryMs })
       for (let left = operator.draw(0, 1, 1, 2); left > 0; left--) disturbSoon(operator)
     },
     accepted,

@@ -16,6 +16,8 @@ import type { Swarm } from './swarm.ts'
 /** A rewind of the stack that the managers have accepted. */
 type Wish = {
   readonly plan: RewindPlan
+  /** The volumes that lack the point, and may take another one. */
+  readonly accepted: readonly string[]
   /** If a failure has advised it: when the first of the failed deployments was sent. */
   readonly firstTryMs: number | undefined
 }
@@ -163,7 +165,7 @@ export class Claims {
   }
 
   /** The command says: "Stack shop has revision N and its data again". */
-  #checkReturn({ plan, atMs, firstTryMs, code }: Asked, copies: readonly Copy[]): void {
+  #checkReturn({ plan, accepted, atMs, firstTryMs, code }: Asked, copies: readonly Copy[]): void {
     const swarm = this.#swarm
     const histories = copies.map(({ history }) => history)
     const said = `revision ${plan.Revision} is said to have its data again`
@@ -174,8 +176,9 @@ export class Claims {
       swarm.violation(`CO15: ${said}, but its volumes are from different instants`)
     else if (!this.#instants.wereTogether(claimed, atMs, code))
       swarm.violation(`CO15: ${said}, but ${[...(code?.values() ?? [])]} never had that data`)
-    const damage = histories
-      .flatMap((history) => listMissing(history, undefined))
+    const damage = copies
+      .filter(({ name }) => !accepted.includes(name))
+      .flatMap(({ history }) => listMissing(history, undefined))
       .find((write) => isDamaging(write.migration) && write.atMs >= (firstTryMs ?? Infinity))
     if (damage !== undefined)
       swarm.violation(`CO16: the advised way back returns the damage of ${damage.migration}`)

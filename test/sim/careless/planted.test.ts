@@ -126,6 +126,7 @@ const BUGS: readonly (Mutant & { readonly from: number; readonly step?: number }
     caughtBy: 'CO15: .* never had that data',
     why: 'After the clock has stepped back, the data gets the code of another time.',
     ...ABOUT_RELEASES,
+    from: RELEASE_SEEDS_FROM + 64,
   },
 ]
 

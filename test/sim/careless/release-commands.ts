@@ -88,7 +88,8 @@ async function retry(operator: Operator): Promise<void> {
     swarm.run(draw(250, 3_000, 15_000))
   }
   swarm.trace(`$ ${notes.join('; ')}`)
-  const [, Point] = /run: tsswarm stack rollback --with-data --at (\S+)/.exec(notes.join(' ')) ?? []
+  const [, Point] =
+    /data too, run: tsswarm stack rollback --with-data --at (\S+)/.exec(notes.join(' ')) ?? []
   if (Point !== undefined)
     await operator.perform('stack rollback --with-data --at as advised', () =>
       goBack(operator, SHOP, { Point }, firstTryMs),

@@ -49,3 +49,18 @@ test('a rollback does not run a migration that an earlier rollback has left with
   expect([...swarm.violations]).toEqual([])
   expect(swarm.counts.get('runs of migrations')).toBe(1)
 })
+
+test('a failure says so if the point before the first try is gone', () => {
+  const operator = openShop()
+  const { swarm } = operator
+  deploy(operator, 2, true)
+  for (const { volumes } of swarm.hosts) swarm.points.evicted(volumes.checkpoints.evict(Infinity))
+  swarm.run(1_000)
+
+  deploy(operator, 3, true)
+
+  expect(listRevisions(operator.view, STACK)[1]?.verification?.notes.slice(-2)).toEqual([
+    "an earlier try has failed too, and no node that is up has a point from before it: 'tsswarm stack timeline shop' lists the older points",
+    expect.stringMatching(/^to return the data with the changes of that try, run: tsswarm stack/),
+  ])
+})

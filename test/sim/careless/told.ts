@@ -43,8 +43,9 @@ export class Told {
   readonly #afterGoodbye = new Set<string>()
   /** Maps a volume and the epoch that a move has given it to the first epoch of the same data. */
   readonly #firstEpochs = new Map<string, number>()
-  readonly #notices = new Map<string, Notice>()
-  #failovers: { readonly name: string; readonly outcome: VolumeOutcome }[] = []
+  readonly #notices = new Map<string, Notice & { readonly atMs: number }>()
+  #failovers: { readonly name: string; readonly outcome: VolumeOutcome; readonly atMs: number }[] =
+    []
 
   constructor(swarm: Swarm) {
     this.#swarm = swarm
@@ -90,7 +91,8 @@ export class Told {
     for (const { queue } of view.destinations.list())
       for (const notice of queue) {
         if (!this.#notices.has(notice.id)) this.#swarm.trace(`notification: ${notice.title}`)
-        this.#notices.set(notice.id, notice)
+        const { atMs = this.#swarm.schedule.nowMs } = this.#notices.get(notice.id) ?? {}
+        this.#notices.set(notice.id, { ...notice, atMs })
       }
     for (const { id, status } of view.nodes.list())
       if (before.nodes.get(id)?.status?.state !== status?.state)
@@ -102,15 +104,15 @@ export class Told {
   }
 
   checkNotifications(): void {
-    for (const { name, outcome } of this.#failovers)
-      if (!this.#isNotified(name, outcome))
+    for (const { name, outcome, atMs } of this.#failovers)
+      if (!this.#isNotified(name, outcome, atMs))
         this.#swarm.violation(`CO5: no notification states the loss of the failover of ${name}`)
   }
 
-  #isNotified(name: string, { ageMs, endedWallMs, usesMirror }: VolumeOutcome): boolean {
+  #isNotified(name: string, { ageMs, usesMirror }: VolumeOutcome, endedMs: number): boolean {
     return [...this.#notices.values()].some(
-      ({ title, text, wallMs }) =>
-        wallMs >= endedWallMs &&
+      ({ title, text, atMs }) =>
+        atMs >= endedMs &&
         [name, usesMirror ? 'no synced write' : formatLoss(ageMs)].every((part) =>
           `${title} ${text}`.includes(part),
         ),
@@ -171,7 +173,7 @@ export class Told {
         isAfterGoodbye: this.#afterGoodbye.has(id),
       })
     if ([...view.destinations.list()].some(({ isPaused }) => !isPaused))
-      this.#failovers.push({ name, outcome })
+      this.#failovers.push({ name, outcome, atMs: this.#swarm.schedule.nowMs })
   }
 }
 

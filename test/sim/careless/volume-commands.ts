@@ -3,6 +3,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import { findNeeded } from '../../../manager/model/clean-up.ts'
 import { planRelease } from '../../../manager/volumes/release.ts'
+import type { WriteReply } from '../../../proto/gen/control.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
 import {
   emptyVolumeImport,
@@ -38,7 +39,7 @@ function change(
   operator: Operator,
   action: VolumeChange['action'],
   name = operator.pickName(),
-  then?: () => void,
+  then?: (reply: WriteReply) => void,
 ): void {
   operator.swarm.trace(`$ ${name} ${JSON.stringify(action)}`)
   operator.send({ kind: 'volumeChange', volumeChange: { name, action, version: undefined } }, then)
@@ -57,8 +58,17 @@ function create(operator: Operator): void {
   volumes.noteChange()
 }
 
-/** `isMeant` is false if the operator has not named the volume. */
-function remove(operator: Operator, host: Host, name: string, isMeant: boolean): void {
+/**
+ * `isMeant` is false if the operator has not named the volume. The node repeats its request while the
+ * last backup is under way, and `awaitedId` names that backup.
+ */
+function remove(
+  operator: Operator,
+  host: Host,
+  name: string,
+  isMeant: boolean,
+  awaitedId = '',
+): void {
   const { swarm, view } = operator
   const { volumes } = host
   const copy = volumes.disk.findInPlace(name)
@@ -66,7 +76,8 @@ function remove(operator: Operator, host: Host, name: string, isMeant: boolean):
   if (!host.isUp || !host.reaches(swarm.group.leader) || !view.nodes.get(host.nodeId))
     throw refusal('the managers cannot be asked')
   const isHome = volumes.homes.some((home) => home.name === name)
-  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name) : undefined
+  const wish = { canWait: true, awaitedId }
+  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name, wish) : undefined
   const isPerNode = [...view.volumes.by('name', name)].some(({ settings }) => settings?.perNode)
   const finish = (): void => {
     swarm.trace(`${host.name} removes ${name}`)
@@ -80,7 +91,11 @@ function remove(operator: Operator, host: Host, name: string, isMeant: boolean):
     volumes.noteChange()
   }
   if (request === undefined) finish()
-  else change(operator, request.action, name, finish)
+  else
+    change(operator, request.action, name, ({ id }) => {
+      if (id === '') finish()
+      else operator.later(1_000, () => remove(operator, host, name, isMeant, id))
+    })
 }
 
 function prune(operator: Operator): void {
