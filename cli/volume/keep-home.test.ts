@@ -21,9 +21,12 @@ test('the status shows a difference until the user names the home as the good co
 
   const before = await run('volume status shop_files')
   const [, command = ''] = /keep it with 'tsswarm (.*?)'/s.exec(before) ?? []
+  await run(command.replace(/\s+/g, ' '))
+  const unconfirmed = await run('volume status shop_files')
   const told = await run(`${command.replace(/\s+/g, ' ')} --yes`)
 
   expect(before).not.toMatch(/in sync|unsynced writes/)
+  expect(unconfirmed).toContain('keep it with')
   expect(told).toContain('Volume shop_files keeps the copy on')
   expect(await run('volume status shop_files')).not.toContain('keep it with')
 })

@@ -1,14 +1,14 @@
 /** `volume promote --force` with the home's name says that its copy is the good one of two that differ. */
 import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
-import { confirmIfInteractive } from '../confirm.ts'
+import { confirmLoss } from '../confirm.ts'
 import { sendChange } from './calls.ts'
 
 export async function keepHome(given: Invocation, volume: VolumeStatus): Promise<void> {
   const { flags, world } = given
   const { Name: name, Home } = volume
   const warning = `The mirror of volume ${name} will take the blocks of ${Home?.Node}, also where its own differ.`
-  await confirmIfInteractive(world, flags, { command: 'volume promote', warning })
+  await confirmLoss(world, flags, { command: 'volume promote', warning })
   const body = { Node: Home?.NodeID ?? '', Force: true }
   await sendChange(given, 'POST /volumes/:name/promote', { name, body })
   world.print(

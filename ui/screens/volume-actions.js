@@ -30,6 +30,7 @@ export function VolumeActions(props) {
   return html`
     ${isUp && Settings.Backup && may('data:backup', Labels) && html`<${DialogButton} key="backup" label="Back up" dialog=${BackupDialog} ...${props} />`}
     ${isUp && mayChange && listTargets(props).length > 0 && html`<${DialogButton} key="move" label="Move" dialog=${MoveDialog} ...${props} />`}
+    ${isUp && mayChange && volume.Differs && html`<${DialogButton} key="choose" label="Choose the good copy" look="primary" dialog=${ChoiceDialog} ...${props} />`}
     ${mayChange && listCopies(props).length > 0 && html`<${DialogButton} key="promote" label="Promote" look=${isUp ? '' : 'primary'} dialog=${PromoteDialog} ...${props} />`}`
 }
 
@@ -109,6 +110,21 @@ function PromoteDialog({ state, volume, onClose }) {
           ? html`<p>${home} is up, so the tasks stop briefly, the rest is copied, and nothing is lost.</p>`
           : html`<p class="box waiting">This copy was made <${Ago} ms=${Date.parse(TakenAt)} />. It lacks ${lost}. Make sure that ${home} is off.</p>`
       }
+    <//>`
+}
+
+/** @param {DialogProps} props */
+function ChoiceDialog({ state, volume, onClose }) {
+  const mirrors = volume.Standbys.filter(({ Mirror }) => Mirror?.State === 'differs')
+  const ids = [volume.Home?.NodeID ?? '', ...mirrors.map(({ NodeID }) => NodeID)]
+  const [node, setNode] = useState(ids[0] ?? '')
+  const input = { name: volume.Name, body: { Node: node, Force: true } }
+  const run = () => change('POST /volumes/:name/promote', input)
+  return html`
+    <${ActionDialog} title=${`Choose the good copy of ${volume.Name}`} verb="Keep this copy" isDestructive words=${['volume', 'promote', '--force', volume.Name, nameOfNode(state, node)]} ...${{ run, onClose }}>
+      <p>Check the data with your application's tools first. They read the copy on ${volume.Home?.Node}.</p>
+      <${Select} label="Good copy" value=${node} onValue=${setNode} options=${ids.map((id) => [id, nameOfNode(state, id)])} />
+      <p>The other copy takes its blocks. If you choose the mirror, the tasks restart there.</p>
     <//>`
 }
 
