@@ -4,6 +4,7 @@
  */
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { findLosses } from '../../lib/docker/refusals.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
@@ -129,7 +130,16 @@ async function removeLostNodes(session: Session, oldIds: readonly string[]): Pro
         ...spec,
         Labels: { ...objectAt(node, 'Spec', 'Labels'), ...objectAt(spec, 'Labels') },
       }))
-    await deleteNode(manager, world, textAt(node, 'ID'))
+    // The user has confirmed that this host is lost, and its data with it.
+    await deleteNode(manager, world, textAt(node, 'ID')).catch((error: unknown) => {
+      const losses = findLosses(messageOf(error))
+      if (losses === undefined) throw error
+      progress.say(
+        'swarm',
+        `the old node ${nameOfNode(node)} had the only copy of: ${losses.join(', ')}`,
+      )
+      return deleteNode(manager, world, textAt(node, 'ID'), losses)
+    })
     progress.say('swarm', `the restored swarm has forgotten the old node ${nameOfNode(node)}`)
   }
 }

@@ -93,9 +93,9 @@ async function answer(what: string, _script: string, input: unknown): Promise<st
   return /^[A-Z]+ \//.test(what) ? JSON.stringify(await send(JSON.parse(String(input)))) : ''
 }
 
-function send({ body, ...call }: { path: string; body?: string }) {
+function send({ body, more, ...call }: { path: string; body?: string; more?: object }) {
   const socketPath = cli.host.replace('unix://', '')
-  const headers = { 'Content-Type': 'application/json' }
+  const headers = { 'Content-Type': 'application/json', ...more }
   return new Promise<{ status: unknown; body: string }>((resolve) => {
     request({ ...call, socketPath, headers, agent: false }, async (reply) =>
       resolve({ status: reply.statusCode, body: await text(reply) }),
