@@ -8,7 +8,7 @@
  *
  * Each sample runs in its own process, after a warm-up run that is reported separately. The
  * references are stored times of SwarmKit's own benchmarks. A fair ratio needs both programs in one
- * sitting, as in docs/performance.md.
+ * sitting, as in docs/contributing/benchmarks.md.
  */
 import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'

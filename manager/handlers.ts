@@ -93,7 +93,6 @@ import {
   handleTokenRemove,
   handleTokenUpdate,
 } from './requests/tokens.ts'
-import { newPairingReconciler } from './restore/pairing.ts'
 import { Scheduler } from './scheduler/scheduler.ts'
 import { handleSchedulePause, handleServiceRun } from './schedules/requests.ts'
 import { newRunReconciler } from './schedules/runs.ts'
@@ -105,6 +104,7 @@ import { withTagFollowings } from './tags/user-changes.ts'
 import { handleRouteTroubles, withVerifications } from './verification/requests.ts'
 import { newVerificationReconciler } from './verification/verifier.ts'
 import { newDeploymentBackupReconciler } from './volumes/backups/deployments.ts'
+import { newPairingReconciler } from './volumes/backups/pairing.ts'
 import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
 import { newVolumeReconciler } from './volumes/volumes.ts'

@@ -7,6 +7,7 @@ import { isFinal, listPoints } from '../../manager/model/checkpoints/points.ts'
 import {
   findFirstTryPoint,
   getDeployedWallMs,
+  lacksFirstTryPoint,
   listLastPoints,
 } from '../../manager/model/checkpoints/revisions.ts'
 import { stateOf } from '../../manager/model/checkpoints/sets.ts'
@@ -93,6 +94,11 @@ function getLastTry(view: View, subject: Subject): Target {
   if (first !== undefined)
     throw refusal(
       `a deployment of stack ${name} failed before the last one, and its changes to the data have stayed: add '--at ${first.id}' for the data of ${formatSecond(first.asOfWallMs)}, or '--at ${id || formatTime(wallMs)}' for that of ${formatSecond(wallMs)}`,
+      'failed-precondition',
+    )
+  if (former !== undefined && lacksFirstTryPoint(view, name, former))
+    throw refusal(
+      `a deployment of stack ${name} failed before the last one, and no node that is up has a point from before it: add '--at ${id}' for the data with its changes, or choose an older point from 'tsswarm stack timeline ${name}'`,
       'failed-precondition',
     )
   const at = point ? instantOf(point) : { ms, wallMs }

@@ -103,7 +103,8 @@ const UPDATE = 'service update'
 const ADD = 'machine add HOST'
 const MIRROR = 'volume update data --mirrors 1'
 const BACK_UP = 'swarm update --backup-to REPOSITORY'
-const NAMED = '--mount-add type=volume,source=shop_db-data,target=/data shop_db'
+const NAMED =
+  '--mount-add type=volume,source=shop_db-data,target=/data --accept-loss shop_db-data shop_db'
 
 /** The row of `shop_db`, and the commands without `tsswarm`. A `!` marks a serious weakness. */
 const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [

@@ -1,5 +1,7 @@
 /** Plants an error and an endless loop for one object in each control loop and job. */
 import { afterEach, describe, expect, test, vi } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { silentLog as log } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { newSession } from '../../manager/dispatcher/session.ts'
@@ -26,6 +28,7 @@ import { emptyRouteFailure, emptyStack } from '../../proto/gen/objects.ts'
 import { decodeStoreEntry } from '../../proto/gen/store.ts'
 import { emptyVerification } from '../../proto/gen/verification.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { newError } from '../../rules/reasons/codes.ts'
 import { WALL_MS } from '../backend.ts'
 import { login, network, secret, service, storeWith, task } from '../build.ts'
 import { listNow } from '../problems.ts'
@@ -104,6 +107,35 @@ async function newWorld(): Promise<TokenWorld> {
     },
   ])
   return world
+}
+
+const DATA_LOOPS = ['checkpoints', 'deployment-backups', 'pairing', 'folder-uses', 'image-volumes']
+
+/** Adds a stack with a volume. One of its tasks has run, and the next one waits for a further volume. */
+async function addDatabase(world: TokenWorld): Promise<void> {
+  const ContainerSpec = { Image: 'db:1', Mounts: [{ Type: 'volume', Source: 'v', Target: '/v' }] }
+  const Labels = { [STACK_LABEL]: 'books' }
+  await world.succeed('POST /services/create', {
+    Name: 'db',
+    Labels,
+    TaskTemplate: { ContainerSpec },
+  })
+  const [db] = world.backend.store.view().services.by('name', 'db')
+  const { id: serviceId, spec } = defined(db, 'the service is stored')
+  const own = { serviceId, slot: 1, nodeId: 'node1', spec: defined(spec?.task, 'it has tasks') }
+  const waiting = { state: 'preparing', ...newError('waits', ['unkept-paths'], '/data') } as const
+  world.backend.commit(
+    [
+      task({
+        ...own,
+        id: 'ran',
+        desiredState: 'shutdown',
+        runningClusterMs: 1,
+        status: { state: 'shutdown' },
+      }),
+      task({ ...own, id: 'waits', keepsVolumes: true, status: waiting }),
+    ].map((object) => ({ kind: 'create', table: 'tasks', object })),
+  )
 }
 
 /**
@@ -192,15 +224,7 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
     'in the control loop %s',
     async (name) => {
       const world = await newWorld()
-      const ContainerSpec = {
-        Image: 'db:1',
-        Mounts: [{ Type: 'volume', Source: 'v', Target: '/v' }],
-      }
-      if (name === 'checkpoints')
-        await world.succeed('POST /services/create', {
-          Name: 'db',
-          TaskTemplate: { ContainerSpec },
-        })
+      if (DATA_LOOPS.includes(name)) await addDatabase(world)
       const { store } = world.backend
       const clock = { nowMs: 0 }
       const runner: Runner = newTestRunner(() => leader.writer.view(), clock)

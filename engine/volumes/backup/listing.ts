@@ -128,7 +128,7 @@ function readStackMarks(tags: readonly string[]): StackMarks | undefined {
   const [code, setId] = [readTag(tags, 'code'), readTag(tags, 'set')]
   if (code === '' && setId === '') return undefined
   const members = tags.flatMap((tag) => {
-    const [, volumeId, earlierId = ''] = /^member=(.+):(.*)$/.exec(tag) ?? []
+    const [, volumeId, earlierId = ''] = /^member=([^:]+):([^:]*)$/.exec(tag) ?? []
     return volumeId === undefined ? [] : [[volumeId, earlierId] as const]
   })
   const [revision, pointId] = [readNumber(tags, 'revision'), readTag(tags, 'point')]

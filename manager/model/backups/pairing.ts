@@ -1,6 +1,6 @@
 /**
  * Judges whether the data that a restore of the swarm has brought back fits the restored services
- * (docs/recovery.md). `manager/restore/pairing.ts` acts on that before a task can use the data.
+ * (docs/recovery.md). `manager/volumes/backups/pairing.ts` acts on that before a task can use the data.
  */
 import type { BackupFacts, StackTerms } from '../../../proto/gen/backups.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'

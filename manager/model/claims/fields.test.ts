@@ -33,7 +33,7 @@ const CLAIMED: Readonly<Partial<Record<keyof typeof CLAIMS, string>>> = {
 const EXEMPT: Readonly<Record<string, string>> = {
   'a node reports it, and it reserves nothing': `NodeDescription.hostname HostClone.hostname
     NodeDescription.closedPorts ClosedPort.publishedPort TaskStatus.hostPorts
-    ContainerStatus.exposedPorts Activity.listeningPorts Listeners.ports`,
+    ContainerStatus.exposedPorts Activity.listeningPorts Activity.unansweredPorts Listeners.ports`,
   'it applies only inside a container': `PortConfig.targetPort ContainerSpec.hostname
     ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts`,
   'it needs a grant': 'ContainerSpec.pidHost ContainerSpec.ipcHost Device.pathOnHost',
@@ -46,6 +46,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
   'it is the value of a secret, and names nothing': `SignInClient.secret finishSignIn.Secret
     createToken.People.ClientSecret updateToken.People.ClientSecret`,
   'a client sends it back, and it changes nothing': 'deployStack.Registries.PasswordSecret',
+  'it records where bind mounts have run, and those need a grant': 'FolderUse.paths',
   'it is a mark of a migration, and names nothing': 'Node.hadOpenPorts',
   'it is a copy of Cluster.dataPathPort': 'Network.dataPathPort',
   'it is claimed once it has a certificate': 'RouterStatus.approvedHosts',

@@ -29,7 +29,7 @@ import { mounterOf } from '../volumes/homes.ts'
 export type FolderTie = { readonly paths: readonly string[]; readonly nodes: readonly Node[] }
 
 /** A name of the node or the task in a path says that no later task needs the files. */
-const PASSING = /\{\{[^}]*\.(?:Node\.|Task\.(?:ID|Name))/
+const PASSING = /\{\{[^{}]*\.(?:Node\.|Task\.(?:ID|Name))/
 
 const getUses = newDerived(['nodes'], (view) =>
   [...view.nodes.list()].flatMap((node) => node.folderUses.map((use) => ({ ...use, node }))),

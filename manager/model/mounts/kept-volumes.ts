@@ -44,7 +44,7 @@ export function nameInSlot(source: string, slot: number): string {
 
 /** Returns whether the volume is that of some slot under this source. */
 export function isOfKeptSource(name: string, source: string): boolean {
-  return name.replace(/\d+$/, SLOT) === source
+  return name.replace(/-\d+$/, `-${SLOT}`) === source
 }
 
 /** Returns the spec with a volume at each path of `sources`. `previewId` is that of its stack. */

@@ -112,7 +112,7 @@ function judgeScratch(
         Kind: 'mount',
         Message: `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: save its files first, or mount a tmpfs there if they are not needed`,
         IsSerious: isMounted || !isMeant,
-        ...toNamedVolume(service, path),
+        ...toNamedVolume(service, path, { acceptsLoss: getMostReplicas(service.spec) === 1 }),
       },
     },
   ]
@@ -158,11 +158,20 @@ function judgeOptions(service: Service, mount: Mount): readonly Finding[] {
   return [{ ...ON_STORAGE, weakness }]
 }
 
-function toNamedVolume(service: Service, path: string): ReturnType<typeof toUpdate> {
-  const key = keyOf(service) + toSuffix(path)
+/** `acceptsLoss` is for files in an anonymous volume, which the user saves first. */
+function toNamedVolume(
+  service: Service,
+  path: string,
+  { acceptsLoss = false } = {},
+): ReturnType<typeof toUpdate> {
+  const [key, name] = [keyOf(service) + toSuffix(path), nameOf(service) + toSuffix(path)]
   return toUpdate(
     service,
-    ['--mount-add', `type=volume,source=${nameOf(service)}${toSuffix(path)},target=${path}`],
+    [
+      '--mount-add',
+      `type=volume,source=${name},target=${path}`,
+      ...(acceptsLoss ? ['--accept-loss', name] : []),
+    ],
     `mount "${key}:${path}" in its volumes, and add "${key}:" to the volumes of the file`,
   )
 }

@@ -7,6 +7,7 @@ import { isTerminal, isWanted } from '../../../proto/task-state.ts'
 import { matchesConstraints, parseConstraint } from '../constraint.ts'
 import { canServe } from '../images/holders.ts'
 import { isGlobal, isJob, isScheduled } from '../mode.ts'
+import { listTiedFolders } from '../mounts/host-folders.ts'
 import { nameOfNode } from '../node.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { getReservations } from '../resources.ts'
@@ -130,6 +131,8 @@ function judgePolicy({ view }: Survey, service: Service, task: Task): readonly F
 const HIDDEN_ROOM: Finding = { survival: isUnsure('the room on nodes is outside your scope') }
 
 function judgePlace(survey: Survey, service: Service, task: Task): readonly Finding[] {
+  // `mounts.ts` names the folder that keeps this task on its host.
+  if (listTiedFolders(survey.view, task).length > 0) return []
   const others = survey.listEligible(task)
   const joins = task.spec?.placement?.affinities.some(({ isAnti }) => !isAnti) ?? false
   if (!others.some((node) => (joins ? node.id !== task.nodeId : survey.fits(task, node))))

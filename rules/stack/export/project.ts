@@ -92,7 +92,7 @@ function toModel(
   const keyOf = (name: string): string => {
     const key = stripStack(name, stack)
     // A volume's name can have a template, which Compose does not allow in a key.
-    return (all.has(key) ? name : key).replaceAll(/\{\{\W*(.*?)\W*\}\}/g, '$1')
+    return (all.has(key) ? name : key).replaceAll(/\{\{ ?\.?| ?\}\}/g, '')
   }
   const named = services.map((spec) => {
     const service = stripStack(textAt(spec, 'Name'), stack)

@@ -246,7 +246,15 @@ describe.each(releases)('%s', (release) => {
       const recorded = byId(listExpected(release, 'volume-status'))['ledger']
 
       expect(member(ledger, 'Standbys.0.Mirror.State')).toBe('in-sync')
-      expect(member(ledger, 'Outlook')).toEqual(member(recorded, 'Outlook'))
+      // That release does not sync its volumes, so it has no bound for unsynced writes.
+      expect(member(ledger, 'Outlook')).toEqual({
+        ...Object(member(recorded, 'Outlook')),
+        AtRisk: 'unsynced writes',
+        IfHomeDies: String(member(recorded, 'Outlook.IfHomeDies')).replace(
+          'no synced write',
+          'unsynced writes (until you upgrade h1)',
+        ),
+      })
     })
 
     test('the stored variable keeps its value', async () => {

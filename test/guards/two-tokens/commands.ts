@@ -440,7 +440,7 @@ const KINDS: readonly Kind[] = [
     1,
     (d) => [
       ...d.of([], [`service rm ${d.stack}_db`]),
-      `volume ${d.of('rm --yes', 'forget --force', 'forget --force')} ${d.volume}`,
+      `volume ${d.of('rm --yes', 'forget --force --yes', 'forget --force --yes')} ${d.volume}`,
     ],
   ],
   [

@@ -15,6 +15,7 @@ import { silentLog } from '../../../lib/log.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
 import { handleWrite } from '../../../manager/handlers.ts'
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
+import { awaitsCheckpoint } from '../../../manager/model/start-order.ts'
 import { listOrders } from '../../../manager/model/volumes/orders.ts'
 import type { Change } from '../../../manager/store/change.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -72,8 +73,14 @@ class Leader extends TestBackend {
     const before = this.store.view()
     const reply = await super.write(body, losses)
     this.writes.push({ body, before, after: this.#written })
-    for (let round = 0; round < 8 && this.#obeyOrders(); round++) this.play()
+    for (let round = 0; round < 8 && (this.#obeyOrders() || this.#awaitsPoint()); round++)
+      this.play()
     return reply
+  }
+
+  /** A deployment that gets no point is rolled back. That must not happen during the next command. */
+  #awaitsPoint(): boolean {
+    return [...this.store.view().services.list()].some(awaitsCheckpoint)
   }
 
   /** Lets the nodes end the jobs that users wait for. The files of an import never come. */

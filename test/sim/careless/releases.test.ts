@@ -1,5 +1,7 @@
 /** Tells scripted stories about releases with migrations. */
 import { expect, test } from 'vitest'
+import { getSubject } from '../../../api/timeline/subject.ts'
+import { findTarget } from '../../../api/timeline/target.ts'
 import { listRevisions } from '../../../manager/model/stacks.ts'
 import { emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
 import { Operator } from './operator.ts'
@@ -50,7 +52,7 @@ test('a rollback does not run a migration that an earlier rollback has left with
   expect(swarm.counts.get('runs of migrations')).toBe(1)
 })
 
-test('a failure says so if the point before the first try is gone', () => {
+test('a failure says so if the point before the first try is gone, and no point is the default', () => {
   const operator = openShop()
   const { swarm } = operator
   deploy(operator, 2, true)
@@ -63,4 +65,8 @@ test('a failure says so if the point before the first try is gone', () => {
     "an earlier try has failed too, and no node that is up has a point from before it: 'tsswarm stack timeline shop' lists the older points",
     expect.stringMatching(/^to return the data with the changes of that try, run: tsswarm stack/),
   ])
+  const { view } = operator
+  expect(() => findTarget(view, getSubject(view, 'stack', STACK), {}, Infinity)).toThrow(
+    'no node that is up has a point from before it',
+  )
 })

@@ -1,11 +1,11 @@
 /** Tests that backups follow each deployment, and that a restore of the swarm pairs code with its own data. */
 import { describe, expect, test } from 'vitest'
-import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { BackupSwarm } from '../../test/backup-swarm.ts'
-import { volumeNode } from '../../test/volume-swarm.ts'
-import { listVolumeProblems } from '../model/volumes/problems.ts'
-import { forecastRestore } from './forecast.ts'
-import { sortOldNodes } from './old-nodes.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
+import { BackupSwarm } from '../../../test/backup-swarm.ts'
+import { volumeNode } from '../../../test/volume-swarm.ts'
+import { listVolumeProblems } from '../../model/volumes/problems.ts'
+import { forecastRestore } from '../../restore/forecast.ts'
+import { sortOldNodes } from '../../restore/old-nodes.ts'
 
 const SHOP = { db: {}, web: { mounts: ['files'] } }
 const NAMES = ['data', 'files']

@@ -3,31 +3,45 @@
  * waits with its new copy. If all of the stack's data is from that revision, the stack returns to it.
  * Otherwise the restore goes on, and its result names the mismatch.
  */
-import { SECOND_MS } from '../../lib/clock.ts'
-import type { BackupFacts } from '../../proto/gen/backups.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { findRevisionOf, findVolumeStack } from '../model/backups/code.ts'
-import { awaitsPairing, findMisfit, findRestored } from '../model/backups/pairing.ts'
-import { listSet } from '../model/checkpoints/sets.ts'
-import type { Change } from '../store/change.ts'
-import type { Reconcile, Round } from '../store/round.ts'
+import { SECOND_MS } from '../../../lib/clock.ts'
+import type { BackupFacts } from '../../../proto/gen/backups.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { findRevisionOf, findVolumeStack } from '../../model/backups/code.ts'
+import { awaitsPairing, findMisfit, findRestored } from '../../model/backups/pairing.ts'
+import { listSet } from '../../model/checkpoints/sets.ts'
+import { NOTHING, newReconciler } from '../../orchestrator/reconciler.ts'
+import type { Change } from '../../store/change.ts'
+import type { Reconcile, Round } from '../../store/round.ts'
+import { isolate } from '../../store/runner.ts'
 
 /** Returns the changes that give a stack an earlier revision, or why it cannot have it. */
 export type RollBack = (round: Round, stack: string, revision: number) => readonly Change[] | string
 
 export function newPairingReconciler(rollBack: RollBack): Reconcile {
-  return (round) => {
-    const { view, now } = round
-    const waiting = [...view.volumes.by('phase', 'preparing')].filter((each) =>
-      awaitsPairing(view, each),
-    )
-    for (const [stack = '', volumes] of Map.groupBy(waiting, findVolumeStack)) {
-      const used = listSet(view, stack).filter(({ users }) => users.length > 0)
-      if (used.some(isFetching)) continue
-      return { changes: pair(round, { stack, used, volumes }, rollBack), nextMs: now }
-    }
-    return { changes: [], nextMs: waiting.length > 0 ? now + SECOND_MS : undefined }
-  }
+  return newReconciler({
+    listTouched,
+    reconcileKey: (round, stack) => {
+      const { view, now } = round
+      const all = listSet(view, stack)
+      const volumes = all.filter((each) => awaitsPairing(view, each))
+      const used = all.filter(({ users }) => users.length > 0)
+      if (volumes.length === 0) return NOTHING
+      if (used.some(isFetching)) return { changes: [], nextMs: now + SECOND_MS }
+      return { changes: pair(round, { stack, used, volumes }, rollBack) }
+    },
+    subjectOf: (id) => ({ table: 'stacks', id }),
+    // The limits that a rollback checks count what is stored, so each must see the one before it.
+    keysPerRound: 1,
+  })
+}
+
+function listTouched({ view, changed }: Round): readonly string[] {
+  const volumes = changed.all
+    ? [...view.volumes.list()]
+    : [...changed.ids.volumes].flatMap((id) => view.volumes.get(id) ?? [])
+  return volumes
+    .filter((volume) => isolate('volumes', volume.id, () => awaitsPairing(view, volume)))
+    .flatMap((volume) => findVolumeStack(volume) ?? [])
 }
 
 /** A volume whose restore has failed, or cannot begin, holds no other one up. */
