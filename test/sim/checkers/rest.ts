@@ -335,7 +335,8 @@ function findUnsettled(view: View, task: Task): string | undefined {
     if (state === 'new') return `L4: task ${task.id} is new`
     if (state !== 'pending') return undefined
     const place = findPlace(view, task)
-    if (place !== undefined) return `L4: task ${task.id} waits and could be placed on ${place.id}`
+    if (place !== undefined)
+      return `L4: task ${task.id} waits and could be placed on ${place.id} (${task.status?.error})`
     return task.status?.error === '' ? `L4: task ${task.id} waits without a reason` : undefined
   }
   if (isAway(view, task)) return undefined
