@@ -364,6 +364,7 @@ test('the description lists programs and named volumes, and says if the list is 
         sinceWallMs: 0,
         isSetBack: false,
         restoreEpoch: 0,
+        lackingBytes: 0,
       },
     ],
     volumes: [
