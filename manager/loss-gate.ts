@@ -56,7 +56,7 @@ function listServiceLosses(
   { view, body, changes }: Write,
   context: HandlerContext,
 ): readonly Loss[] {
-  // Whoever goes back with the data has asked for the volumes of that time.
+  // A user who goes back with the data has asked for the volumes of that time.
   if (context.isOfRewind || body?.kind === 'checkpointChange') return []
   if (body?.kind === 'stackDeploy') {
     const { name, leavesVolumes } = body.stackDeploy

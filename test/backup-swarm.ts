@@ -18,7 +18,7 @@ export class BackupSwarm extends CheckpointSwarm {
   readonly repository: Stored[] = []
   /** The volumes whose backups fail when they store their files. */
   readonly unsaved: Set<string> = new Set()
-  /** What the nodes report as the instant of a snapshot that no checkpoint has fixed. */
+  /** The nodes report this as the instant of a snapshot that no checkpoint has fixed. */
   pauseId = ''
   /** Is called after a node has stored a backup. */
   onStored: () => void = () => undefined

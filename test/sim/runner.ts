@@ -19,7 +19,7 @@ const LOOK_EVERY_MS = 20_000
  */
 const NURSERY_MB = 64
 
-/** What the runner needs of an outcome. Only a seed that runs twice needs a hash. */
+/** The runner needs these parts of an outcome. Only a seed that runs twice needs a hash. */
 type Outcome = { readonly violations: readonly string[]; readonly hash?: string }
 
 export type SeedResult<O = RunOutcome> = {

@@ -29,7 +29,7 @@ export type Target = {
   readonly volumeId: string
   readonly image: Image
   readonly file: BlockFile
-  /** What `findStale` has just found in this file. Without it, all chunks are compared. */
+  /** The last result of `findStale` for this file. Without it, all chunks are compared. */
   readonly staleBits?: Uint8Array | undefined
 }
 

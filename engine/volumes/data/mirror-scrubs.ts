@@ -113,7 +113,7 @@ export class MirrorScrubs {
     }
   }
 
-  /** Saves both versions of a block that a catch-up leaves different. The managers hear of it afterwards. */
+  /** Saves both versions of a block that a catch-up leaves different. The node reports it afterwards. */
   async noteDoubt(file: BlockFile, offset: number, theirs: Uint8Array): Promise<void> {
     const folder = join(this.#directory, file.name)
     if ((await listEntries(join(folder, 'damage'))).length < 2 * DAMAGED_BLOCKS_MAX) {
