@@ -5,7 +5,7 @@
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { findLosses } from '../../lib/docker/refusals.ts'
-import { messageOf } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
@@ -22,7 +22,8 @@ import { nameOfNode } from './removal-checks.ts'
 import {
   listMissingCopies,
   listMissingVolumes,
-  listStartingServices,
+  newServiceWatch,
+  type Pending,
   SERVICE_PATIENCE_MS,
   waitFor,
 } from './restore-wait.ts'
@@ -42,9 +43,9 @@ type Restore = {
 }
 
 export async function finishRestore(session: Session, restore: Restore): Promise<Ending> {
-  const { progress, manager, hosts } = session
+  const { world, progress, manager, hosts } = session
   const client = newAsker(manager)
-  const { previews, serviceIds } = await findPreviews(manager)
+  const { stacks, previews, serviceIds } = await findPreviews(manager)
   // Previews have no backups, so nothing waits for them.
   const listVolumes = async () =>
     (await client.ask('GET /volumes', {})).filter(
@@ -64,9 +65,12 @@ export async function finishRestore(session: Session, restore: Restore): Promise
     const restored = Outcomes.findLast(({ Kind, Error: error }) => Kind === 'restore' && !error)
     if (restored !== undefined) progress.say('swarm', `volume ${Name} ${describeSuccess(restored)}`)
   }
+  await awaitVerifications(session, stacks)
+  const routedIds = (await client.ask('GET /routes', {})).Routes.map(({ ServiceID }) => ServiceID)
+  const watch = newServiceWatch(world, routedIds)
   const stopped = await waitFor(session, {
     what: 'the services',
-    look: async () => listStartingServices(await listLasting(), await listVolumes()),
+    look: async () => watch(await listLasting(), await listVolumes()),
     patienceMs: SERVICE_PATIENCE_MS,
   })
   const single = await waitFor(session, {
@@ -79,10 +83,6 @@ export async function finishRestore(session: Session, restore: Restore): Promise
     ...data.notes,
     ...restore.plan.Report.Warnings.map((warning) => `WARNING: ${warning}`),
     ...single.map(({ name, text }) => `WARNING: volume ${name} has only one copy (${text})`),
-    ...stopped.map(
-      ({ name, text }) =>
-        `WARNING: service ${name} is not back (${text}): see 'tsswarm service ps ${name}'`,
-    ),
     ...previews.map(
       (name) =>
         `preview ${name} is held, and has no backups: deploy it again with --expires, or run 'tsswarm stack expire ${name}'`,
@@ -95,7 +95,9 @@ export async function finishRestore(session: Session, restore: Restore): Promise
       "The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.",
     )
   failures.push(...data.failures)
-  // The leader has probed the routes since their services started.
+  for (const { name, text } of stopped)
+    failures.push(`service ${name} is not back (${text}): see 'tsswarm service ps ${name}'`)
+  // The leader has probed the routes during the watch.
   for (const { Key, Title, Fix } of await client.ask('GET /problems', {}))
     if (Key.startsWith('failing-routes ')) failures.push(`${Title}: ${Fix}`)
   // The volumes that are back need their backups, even if others are missing.
@@ -103,13 +105,37 @@ export async function finishRestore(session: Session, restore: Restore): Promise
   return { notes, failures }
 }
 
+/**
+ * A stack that has gone back to the revision of its data is verified. Its failed probes raise no
+ * alarm until that has ended, so the watch must come afterwards.
+ */
+async function awaitVerifications(session: Session, stacks: readonly string[]): Promise<void> {
+  const client = newAsker(session.manager)
+  let names = stacks
+  const look = async (): Promise<readonly Pending[]> => {
+    const open: Pending[] = []
+    for (const name of names) {
+      const history = await client.ask('GET /stacks/:name/history', { name }).catch((error) => {
+        if (isCode(error, 'not-found')) return []
+        throw error
+      })
+      const { State, Reason: text = '' } = history[0]?.Verification ?? {}
+      if (State === 'open') open.push({ name, text, isMoving: false })
+    }
+    names = open.map(({ name }) => name)
+    return open
+  }
+  await waitFor(session, { what: 'the stacks', look, patienceMs: SERVICE_PATIENCE_MS })
+}
+
 async function findPreviews(manager: Login) {
-  const stacks = await newAsker(manager).ask('GET /stacks', {})
-  const previews = stacks.filter(({ Preview }) => Preview).map(({ Name }) => Name)
+  const all = await newAsker(manager).ask('GET /stacks', {})
+  const stacks = all.filter(({ Preview }) => !Preview).map(({ Name }) => Name)
+  const previews = all.filter(({ Preview }) => Preview).map(({ Name }) => Name)
   const services = (await listServices(manager)).filter((service) =>
     previews.includes(textAt(service, 'Spec', 'Labels', STACK_LABEL)),
   )
-  return { previews, serviceIds: new Set(services.map((service) => textAt(service, 'ID'))) }
+  return { stacks, previews, serviceIds: new Set(services.map((service) => textAt(service, 'ID'))) }
 }
 
 async function listServices(manager: Login): Promise<readonly Json[]> {

@@ -15,6 +15,10 @@ const POLL_MS = 2 * SECOND_MS
 const PATIENCE_MS = MINUTE_MS
 /** A task may have to pull its image, and a database may have to replay its log. */
 export const SERVICE_PATIENCE_MS: number = 3 * MINUTE_MS
+/** A program that cannot use its data may need a while to crash. */
+const WATCH_MS = 30 * SECOND_MS
+/** The managers call a route failing once their probes have failed for a minute. */
+const ROUTE_WATCH_MS = 90 * SECOND_MS
 const WITHOUT_DATA: readonly VolumeStatus['State'][] = [
   ...(['home-down', 'home-removed', 'needs-restore', 'searching'] as const),
   ...(['restoring', 'promoting', 'adopting'] as const),
@@ -36,22 +40,36 @@ export function listMissingVolumes(volumes: readonly VolumeStatus[]): readonly P
     })
 }
 
-/** Leaves out jobs, and the services whose volumes are missing. */
-export function listStartingServices(
-  services: readonly Json[],
-  volumes: readonly VolumeStatus[],
-): readonly Pending[] {
-  const blocked = volumes
-    .filter(({ State }) => WITHOUT_DATA.includes(State))
-    .flatMap(({ Users }) => Users.map(({ ServiceID }) => ServiceID))
-  return services.flatMap((service) => {
-    const running = numberAt(service, 'ServiceStatus', 'RunningTasks')
-    const desired = numberAt(service, 'ServiceStatus', 'DesiredTasks')
-    const isJob = ['ReplicatedJob', 'GlobalJob'].some((mode) => at(service, 'Spec', 'Mode', mode))
-    if (isJob || running >= desired || blocked.includes(textAt(service, 'ID'))) return []
-    const text = `${running} of ${desired} tasks run`
-    return [{ name: textAt(service, 'Spec', 'Name'), text, isMoving: false }]
-  })
+/**
+ * Returns a function that lists the services that have not yet run without a break for the time of
+ * the watch. It leaves out jobs, and the services whose volumes are missing.
+ */
+export function newServiceWatch(
+  world: Pick<World, 'nowMs'>,
+  routedIds: readonly string[],
+): (services: readonly Json[], volumes: readonly VolumeStatus[]) => readonly Pending[] {
+  const sinceMs = new Map<string, number>()
+  return (services, volumes) => {
+    const nowMs = world.nowMs()
+    const blocked = volumes
+      .filter(({ State }) => WITHOUT_DATA.includes(State))
+      .flatMap(({ Users }) => Users.map(({ ServiceID }) => ServiceID))
+    return services.flatMap((service) => {
+      const id = textAt(service, 'ID')
+      const running = numberAt(service, 'ServiceStatus', 'RunningTasks')
+      const desired = numberAt(service, 'ServiceStatus', 'DesiredTasks')
+      const isJob = ['ReplicatedJob', 'GlobalJob'].some((mode) => at(service, 'Spec', 'Mode', mode))
+      if (isJob || desired === 0 || blocked.includes(id)) return []
+      if (running < desired) sinceMs.set(id, nowMs)
+      const watchMs = routedIds.includes(id) ? ROUTE_WATCH_MS : WATCH_MS
+      if (nowMs - sinceMs.getOrInsert(id, nowMs) >= watchMs) return []
+      const text =
+        running < desired
+          ? `${running} of ${desired} tasks run`
+          : `it has not yet run for ${watchMs / SECOND_MS} s without a break`
+      return [{ name: textAt(service, 'Spec', 'Name'), text, isMoving: false }]
+    })
+  }
 }
 
 export function listMissingCopies(volumes: readonly VolumeStatus[]): readonly Pending[] {

@@ -30,7 +30,8 @@ import { Progress } from './progress.ts'
 import {
   listMissingCopies,
   listMissingVolumes,
-  listStartingServices,
+  newServiceWatch,
+  SERVICE_PATIENCE_MS,
   waitFor,
 } from './restore-wait.ts'
 
@@ -289,6 +290,18 @@ describe('machine restore', () => {
     expect(getBackupSchedule(view()).isPaused).toBe(false)
   })
 
+  test('a service that does not come back fails the command', async () => {
+    beInside()
+    const Placement = { Constraints: ['node.hostname==lost'] }
+    await world.succeed('POST /services/create', specOf('shop', 'web', {}, { Placement }))
+    beOutside()
+
+    const { code, err } = await run('restore ~/file new')
+
+    expect([code, err]).toEqual([1, expect.stringContaining('service shop_web is not back')])
+    expect(getBackupSchedule(view()).isPaused).toBe(false)
+  })
+
   test('a preview without its volume is named, and fails nothing', async () => {
     const Mounts = [{ Type: 'volume', Source: 'pr_data', Target: '/data' }]
     const Services = [{ Spec: specOf('pr', 'db', { Mounts }) }, { Spec: specOf('pr', 'web') }]
@@ -349,7 +362,34 @@ describe('the wait after a restore', () => {
       { name: 'copying', isMoving: true },
       { name: 'single', isMoving: false },
     ])
-    expect(listStartingServices([...services, job], volumes)).toMatchObject([{ name: 'slow' }])
+    let nowMs = 0
+    const watch = newServiceWatch({ nowMs: () => nowMs }, [])
+    expect(watch([...services, job], volumes)).toMatchObject([{ name: 'up' }, { name: 'slow' }])
+    nowMs = 30_000
+    expect(watch([...services, job], volumes)).toMatchObject([{ name: 'slow' }])
+  })
+
+  test.each([
+    ['runs', [], () => true, 30_000, []],
+    ['has a route', ['web'], () => true, 90_000, []],
+    ['crashes once', [], (ms: number) => ms !== 10_000, 40_000, []],
+    ['keeps crashing', [], (ms: number) => ms % 20_000 !== 10_000, 190_000, ['web']],
+  ])('watches a service that %s', async (_, routedIds, runs, endMs, names) => {
+    let nowMs = 0
+    const sleep = async (ms: number): Promise<void> => {
+      nowMs += ms
+    }
+    const clock = { nowMs: () => nowMs, sleep } as unknown as World
+    const session = { world: clock, progress: new Progress(clock, { has: () => true }) }
+    const watch = newServiceWatch(clock, routedIds)
+    const look = async () => {
+      const ServiceStatus = { RunningTasks: Number(runs(nowMs)), DesiredTasks: 1 }
+      return watch([{ ID: 'web', Spec: { Name: 'web' }, ServiceStatus }], [])
+    }
+
+    const left = await waitFor(session, { what: 'it', look, patienceMs: SERVICE_PATIENCE_MS })
+
+    expect([nowMs, left.map(({ name }) => name)]).toEqual([endMs, names])
   })
 
   test('lasts while data moves, and ends for a service that keeps crashing', async () => {
