@@ -4,6 +4,7 @@
  * without a home, and the data that is not in the volume.
  */
 
+import { findDatabaseFlaw } from '../../../manager/model/backups/databases.ts'
 import { findReachMs } from '../../../manager/model/checkpoints/reach.ts'
 import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.ts'
 import { hasOwnBackup } from '../../../manager/model/volumes/backups.ts'
@@ -43,7 +44,8 @@ export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number)
   const { isEmpty, count, checkError, place } = volume.backups ?? emptyBackupStatus
   const isNew =
     hasOwnBackup(volume) && isEmpty && count === 0 && checkError === '' && place !== 'own-disk'
-  const withStandby = reachMs === undefined && !isNew ? 'standby' : 'both'
+  const isSaved = reachMs !== undefined && findDatabaseFlaw(view, volume) === undefined
+  const withStandby = isSaved || isNew ? 'both' : 'standby'
   const alone = rescue === 'backup' || isNew ? 'backup' : 'none'
   const Protection = rescue === 'none' || rescue === 'backup' ? alone : withStandby
   const known = { Protection, IfHomeDies: `you lose ${loss}`, GoingBack } as const

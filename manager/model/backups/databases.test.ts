@@ -1,8 +1,9 @@
 /** Tests that a database gets no backup that would only seem to protect it. */
 import { expect, test } from 'vitest'
+import { describeOutlook } from '../../../api/shape/volumes/volume-outlook.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyBackupRun, emptyBackupRunResult } from '../../../proto/gen/backup-schedule.ts'
-import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { emptyBackupStatus, emptyStandby, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { backupTo, VolumeSwarm, volumeMount, volumeNode } from '../../../test/volume-swarm.ts'
 import { getCluster } from '../../ca/ca.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
@@ -60,6 +61,22 @@ test('a schedule that has read live files before goes on, but does not count', (
 
   expect(countBackups(swarm)).toBe(1)
 })
+
+test.each([{ method: 'live' }, { place: 'own-disk' }] as const)(
+  'the status does not count the backups of a database with %j',
+  (flaw) => {
+    const swarm = open(true)
+    const look = (part: Partial<SwarmVolume> = {}) =>
+      describeOutlook(swarm.view, { ...swarm.volume(), ...part }, swarm.wallMs)
+    const standbys = [{ ...emptyStandby, nodeId: 'n1', snapshot: 's' }]
+    expect([look().Protection, look({ standbys }).Protection]).toEqual(['backup', 'both'])
+
+    note(swarm, flaw)
+
+    expect(look()).toMatchObject({ Protection: 'none', AtRisk: 'all data' })
+    expect(look({ standbys }).Protection).toBe('standby')
+  },
+)
 
 test.each([
   ['remote', 'remote', true],

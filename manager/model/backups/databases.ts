@@ -1,7 +1,7 @@
 /**
  * Keeps a database from backups that would not protect it: those of files that change while they are
  * read, and those on the disk of its own home. A schedule that makes such backups already goes on,
- * because they are better than none, and the protection table does not count them.
+ * because they are better than none, and neither the status nor the protection table counts them.
  */
 import type { BackupSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'

@@ -9,6 +9,7 @@ import {
 import { formatLoss } from '../../../rules/data/loss.ts'
 import { formatUnsynced, UNSYNCED_MS } from '../../../rules/data/unsynced.ts'
 import type { View } from '../../store/view.ts'
+import { findDatabaseFlaw } from '../backups/databases.ts'
 import type { Stamp } from '../task.ts'
 import { hasOwnBackup } from './backups.ts'
 import { isInDoubt } from './copies.ts'
@@ -74,7 +75,9 @@ function describeLoss(
   // A restore passes over empty backups, and only the oldest of the others has a known time.
   const savedWallMs = backups.isEmpty ? backups.oldestWallMs : backups.succeededWallMs
   if (savedWallMs === 0) return { rescue: 'none', lossMs: undefined, loss: 'all data' }
-  const flaw = findFlaw(backups)
+  const flaw =
+    findFlaw(backups) ??
+    (findDatabaseFlaw(view, volume) && 'the backups of its database may be corrupt')
   if (flaw) return { rescue: 'none', lossMs: undefined, loss: `all data, because ${flaw}` }
   // The wall clock can go back.
   const lossMs = Math.max(0, at.wallMs - savedWallMs, at.now - (backups.succeededMs || at.now))
