@@ -4,22 +4,30 @@
  */
 import { type Instant, instantOf, listLine } from '../../manager/model/checkpoints/line.ts'
 import { findRevisionOf } from '../../manager/model/checkpoints/origin.ts'
-import { listPoints } from '../../manager/model/checkpoints/points.ts'
+import { listPoints, sharesInstant } from '../../manager/model/checkpoints/points.ts'
 import { findRevisionAt } from '../../manager/model/checkpoints/revisions.ts'
+import { listRevisions } from '../../manager/model/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { Checkpoint } from '../../proto/gen/checkpoints.ts'
+import type { Checkpoint, PointOrigin } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { Loss } from '../../rules/data/accepted-losses.ts'
 import { BACKUP_ID_LENGTH } from '../../rules/data/backup-choice.ts'
 import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatTime } from '../shape/objects.ts'
-import { type Listings, listBackupPoints } from './subject.ts'
+import { type BackupPoint, type Listings, listBackupPoints } from './subject.ts'
 
 export type Choice = { readonly volume: SwarmVolume; readonly point: Checkpoint }
 
 /** One point, which `words` name for the user, or the newest one up to an instant. */
 export type Target =
-  | { readonly kind: 'point'; readonly id: string; readonly at: Instant; readonly words: string }
+  | {
+      readonly kind: 'point'
+      readonly id: string
+      readonly at: Instant
+      readonly words: string
+      /** Absent if no volume has the point any more. */
+      readonly origin: PointOrigin | undefined
+    }
   | { readonly kind: 'time'; readonly at: Instant }
 
 /** The choices count only if the user accepts the losses. The first one decides the revision. */
@@ -33,7 +41,7 @@ export type Supply = {
 }
 
 export function choosePoints(supply: Supply, target: Target): Chosen {
-  return target.kind === 'time' ? chooseShared(supply, target.at) : chooseNamed(supply, target)
+  return target.kind === 'time' ? chooseShared(supply, target) : chooseNamed(supply, target)
 }
 
 export function isOneInstant(choices: readonly Choice[]): boolean {
@@ -69,20 +77,42 @@ export function formatSecond(wallMs: number): string {
     .replace(/(?:\.\d+)?Z$/, ' UTC')
 }
 
-/** Choices with the same key are from one instant. No task runs while an undo point is made. */
-function keyOf({ volume, point: { id, isApart, cause } }: Choice): string {
-  return isApart && cause !== 'rewind' ? `${id} ${volume.id}` : id
+/** Choices with the same key are from one instant. */
+function keyOf({ volume, point }: Choice): string {
+  return sharesInstant(point) ? point.id : `${point.id} ${volume.id}`
 }
 
-function lineOf({ view, listings }: Supply, volume: SwarmVolume, at: Instant): readonly Choice[] {
+function lineOf(supply: Supply, volume: SwarmVolume, target: Target): readonly Choice[] {
+  const { view, listings } = supply
   const ids = listPoints(view, volume).map(({ id }) => id)
   const backups = listBackupPoints(view, listings, volume).filter(
     ({ twinId }) => !ids.includes(twinId),
   )
-  return listLine(view, volume, at, backups).map((point) => ({ volume, point }))
+  const later = new Set<Checkpoint>(backups.filter((each) => mayBeLater(view, each, target)))
+  return listLine(view, volume, target.at, backups)
+    .filter((point) => !later.has(point))
+    .map((point) => ({ volume, point }))
 }
 
-function chooseNamed(supply: Supply, { id, at, words }: Target & { kind: 'point' }): Chosen {
+/**
+ * A backup in a repository has only a wall-clock time, and that clock can step back. So the code that
+ * has written its data must not be newer than the target either.
+ */
+function mayBeLater(view: View, { origin, markedRevision }: BackupPoint, target: Target): boolean {
+  if (origin === undefined) return false
+  const { stack, revision } = origin
+  const history = listRevisions(view, stack)[0]?.history ?? []
+  const isDeployedSince = (last: number): boolean =>
+    history.some(({ number, createdMs }) => number <= last && createdMs >= target.at.wallMs)
+  if (target.kind === 'time') return isDeployedSince(markedRevision)
+  // A backup from the middle of a deployment names no revision, and that deployment may be the bad one.
+  const own = markedRevision || revision
+  const wanted = findRevisionOf(view, stack, target.origin)
+  return own === 0 || (wanted === undefined ? isDeployedSince(own) : own > wanted)
+}
+
+function chooseNamed(supply: Supply, target: Target & { kind: 'point' }): Chosen {
+  const { id, words } = target
   const own = supply.volumes.flatMap((volume) => {
     const point = listAllPoints(supply, volume).find((each) => each.id === id)
     return point ? [{ volume, point }] : []
@@ -90,15 +120,15 @@ function chooseNamed(supply: Supply, { id, at, words }: Target & { kind: 'point'
   const others = supply.volumes.filter((volume) => !own.some((each) => each.volume === volume))
   const earlier =
     own.length === 0
-      ? chooseShared({ ...supply, accepted: [] }, at).choices
-      : others.flatMap((volume) => lineOf(supply, volume, at).slice(0, 1))
+      ? chooseShared({ ...supply, accepted: [] }, target).choices
+      : others.flatMap((volume) => lineOf(supply, volume, target).slice(0, 1))
   return { choices: [...own, ...earlier], losses: listLosses(own, others, earlier, words) }
 }
 
 /** If no point is shared by all, the one that most volumes share shows who lacks it. */
-function chooseShared(supply: Supply, at: Instant): Chosen {
+function chooseShared(supply: Supply, target: Target): Chosen {
   const { volumes, accepted } = supply
-  const lines = volumes.map((volume) => lineOf(supply, volume, at))
+  const lines = volumes.map((volume) => lineOf(supply, volume, target))
   const bound = lines.filter(([first]) => first && !accepted.includes(first.volume.name))
   const groups = [...Map.groupBy(bound.flat(), keyOf).values()]
   const chooseAround = (own: readonly Choice[]): Chosen => {
@@ -140,6 +170,7 @@ function listLosses(
   })
 }
 
-export function toPointTarget(point: Checkpoint): Target {
-  return { kind: 'point', id: point.id, at: instantOf(point), words: formatId(point) }
+export function toPointTarget(point: Checkpoint): Target & { kind: 'point' } {
+  const { id, origin } = point
+  return { kind: 'point', id, at: instantOf(point), words: formatId(point), origin }
 }

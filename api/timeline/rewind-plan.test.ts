@@ -4,11 +4,13 @@ import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { getCode } from '../../manager/model/backups/code.ts'
 import { getDeployedWallMs } from '../../manager/model/checkpoints/revisions.ts'
+import { stateOf, withState } from '../../manager/model/checkpoints/sets.ts'
 import { listRevisions } from '../../manager/model/stacks.ts'
 import { emptyStackMarks, type StackMarks } from '../../proto/gen/backups.ts'
 import { emptyMount, type Mount } from '../../proto/gen/specs.ts'
-import { emptyVolumeOutcome } from '../../proto/gen/volumes.ts'
+import { emptyBackupStatus, emptyVolumeOutcome } from '../../proto/gen/volumes.ts'
 import type { RewindPlan } from '../../rules/api/timeline.ts'
+import { CHANGING } from '../../rules/data/backup-sets.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
 import type { Backend } from '../backend.ts'
 import { planRewind } from './rewind-plan.ts'
@@ -127,6 +129,61 @@ test('a lost point is replaced by an older one only if the user accepts that', a
     )
     expect(readPlan(swarm, await plan(swarm, wish, [], ['data']))).toEqual([1, 'v1'])
   }
+})
+
+test.each([
+  ['the new code', ['files'], false],
+  ['the new code', ['data', 'files'], false],
+  ['the middle of the deployment', ['files'], true],
+])('a backup of %s does not replace the lost point of %j', async (_, lacking, isChanging) => {
+  const services = { db: { mounts: ['data', 'files'] } }
+  const swarm = new CheckpointSwarm().protect().open(services)
+  const former = { code: getCode(swarm.view, 'shop'), revision: 1 }
+  swarm.pass(10 * MINUTE_MS)
+  deploy(swarm, 'v2', services)
+  const later = isChanging ? { code: CHANGING } : { code: getCode(swarm.view, 'shop'), revision: 2 }
+  const { deployedPointId, deployedWallMs } = swarm.state()
+  for (const volume of lacking.map((name) => swarm.volume(name))) {
+    const points = stateOf(volume).points.filter(({ id }) => id !== deployedPointId)
+    const backups = { ...emptyBackupStatus, ...volume.backups, succeededWallMs: 1 }
+    const object = { ...withState(volume, { points }), backups }
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+  }
+  // The clock has stepped back before the second backup.
+  const backups = lacking.flatMap((name) =>
+    [former, later].map((marks, at) => ({
+      id: `${at}${name}`,
+      wallMs: deployedWallMs - 2 + at,
+      marks: {
+        owner: { volumeId: swarm.volume(name).id },
+        stack: { ...emptyStackMarks, ...marks, setId: `set${at}`, pointId: `p${at}` },
+      },
+    })),
+  )
+
+  const { Request, Revision } = await plan(swarm, {}, backups, lacking)
+
+  expect([Revision, Request.Sources.find(({ Volume }) => Volume === 'files')?.Backup]).toEqual([
+    1,
+    '0files',
+  ])
+})
+
+test('backups in place of a failed checkpoint are not called one instant', async () => {
+  const services = { db: { mounts: ['data', 'files'] } }
+  const swarm = new CheckpointSwarm().protect().open(services)
+  swarm.broken.add('prepare on n1')
+  deploy(swarm, 'v2', services)
+  const points = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
+  const backups = points.map((point) => ({ id: point?.backupId, wallMs: point?.wallMs }))
+  const listed = [swarm.volume(), swarm.volume('files')].flatMap(({ id: volumeId }) =>
+    backups.map((backup) => ({ ...backup, marks: { owner: { volumeId } } })),
+  )
+
+  expect(await plan(swarm, {}, listed)).toMatchObject({
+    IsMixed: true,
+    Warnings: [expect.stringContaining('not from one instant')],
+  })
 })
 
 test('a point of changes that no revision has yet is offered in the timeline', () => {

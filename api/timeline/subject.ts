@@ -25,8 +25,12 @@ export type Subject = {
 
 export type StoredBackup = Pick<ListedBackup, 'id' | 'wallMs' | 'marks'>
 
-/** `twinId` names the checkpoint of the same instant, which is faster to go back to. */
-export type BackupPoint = Checkpoint & { readonly twinId: string }
+export type BackupPoint = Checkpoint & {
+  /** The checkpoint of the same instant, which is faster to go back to. */
+  readonly twinId: string
+  /** The revision that the backup itself names, or 0. */
+  readonly markedRevision: number
+}
 
 /** The backups of each volume, oldest first, or why they cannot be read. The keys are names. */
 export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
@@ -127,12 +131,14 @@ function toPoint(
   first: StoredBackup,
 ): BackupPoint {
   const marks = first.marks?.stack
-  const point = { ...newBackupPoint(id, first.wallMs), id: first.id, twinId: marks?.pointId ?? '' }
-  if (!marks?.code) return { ...point, isApart: point.twinId === '' }
+  const { pointId: twinId = '', revision: markedRevision = 0 } = marks ?? {}
+  const own = { id: first.id, isApart: twinId === '', twinId, markedRevision }
+  const point = { ...newBackupPoint(id, first.wallMs), ...own }
+  if (!marks?.code) return point
   const stack = findVolumeStack(volume) ?? ''
   const revision = findRevisionOf(view, stack, marks) ?? 0
   const origin = { stack, revision, changesSum: 0, volumeIds: [] }
-  return { ...point, isApart: point.twinId === '', origin }
+  return { ...point, origin }
 }
 
 /** Returns the state in which the changes outside of deployments are a revision, as in a rewind. */

@@ -105,7 +105,13 @@ function getLastTry(view: View, subject: Subject): Target {
   // A stack whose volumes get no points has only the backups of its schedule.
   return id === ''
     ? { kind: 'time', at }
-    : { kind: 'point', id, at, words: 'from just before the last deployment' }
+    : {
+        kind: 'point',
+        id,
+        at,
+        words: 'from just before the last deployment',
+        origin: point?.origin,
+      }
 }
 
 function getEnd(view: View, stack: string, number: number): Target {
@@ -120,5 +126,5 @@ function getEnd(view: View, stack: string, number: number): Target {
     )
   return last === undefined
     ? { kind: 'time', at: { ms: 0, wallMs: next.createdMs } }
-    : { kind: 'point', id: '', at: instantOf(last), words: `from the end of revision ${number}` }
+    : { ...toPointTarget(last), id: '', words: `from the end of revision ${number}` }
 }

@@ -52,6 +52,11 @@ export function isFinal({ cause }: Pick<Checkpoint, 'cause'>): boolean {
   return cause === 'deployment' || cause === 'rollback' || cause === 'rewind'
 }
 
+/** Returns whether the point has the instant of the others with its id. No task runs during an undo point. */
+export function sharesInstant({ isApart, cause }: Checkpoint): boolean {
+  return !isApart || cause === 'rewind'
+}
+
 /**
  * Returns the checkpoints that give way last, the least important first. Only an undo point has data
  * that the volume itself has given up. A checkpoint counts before it is made.
