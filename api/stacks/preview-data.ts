@@ -58,6 +58,7 @@ export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
     AllowsOutbound: allowsOutbound,
     Job: job || undefined,
     Error: error || undefined,
+    IsMixed: copies.some(({ isApart }) => isApart) || undefined,
     Copies: copies.map(({ name, sourceName, nodeId, bytes, wallMs }) => {
       const { jobs = [], nodeId: homeId } = findVolume(view, name) ?? {}
       const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
@@ -82,7 +83,7 @@ export function describeDataEffect(
   data: PreviewDataJson | undefined,
 ): Texts {
   if (data === undefined) return { Notes: [], Warnings: [] }
-  const { Source, Copies, Job, AllowsOutbound } = data
+  const { Source, Copies, Job, AllowsOutbound, IsMixed } = data
   const known = findPreview(before, name)
   const isKept = known?.data !== undefined && known.data.state !== 'failed'
   const empty = (findPreview(after, name)?.volumes ?? []).filter(
@@ -106,6 +107,9 @@ export function describeDataEffect(
       ...(AllowsOutbound ? [] : ['the preview cannot reach the outside']),
     ],
     Warnings: [
+      ...(IsMixed
+        ? ['the copies are not from one instant, so one may name data that another one lacks']
+        : []),
       ...(Job ? [] : [`stack ${Source} has no cleaning job, so the preview gets all of its data`]),
       ...(AllowsOutbound
         ? ['the preview can reach the outside, so it may send what the copied queues hold']

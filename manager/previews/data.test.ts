@@ -1,9 +1,11 @@
 /** Tests how a preview gets its data, and above all who can read it before its cleaning. */
 
 import { expect, test } from 'vitest'
+import { dataToJson, describeDataEffect } from '../../api/stacks/preview-data.ts'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { CLEANER_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyStackMarks } from '../../proto/gen/backups.ts'
 import {
   emptyCheckpoint,
   emptyRewindOutcome,
@@ -433,7 +435,7 @@ test.each<[string, readonly number[], readonly number[], number, readonly string
   ['the last one before a time', [10, 5, 1], [10, 5, 1], 7, ['n3 c10', 'n3 c10']],
   ['their own newest if they share none', [4, 2], [3], 0, ['n3 c2', 'n3 c3']],
   ['a backup for a volume without any', [5], [], 0, ['n3 c5', 'n3 abcd1234']],
-  ['backups that are much newer', [60], [60], 0, ['n2 abcd1234', 'n2 abcd1234']],
+  ['an old checkpoint before backups of two instants', [60], [60], 0, ['n3 c60', 'n3 c60']],
 ])('two copies take %s', (_case, ofData, ofFiles, age, expected) => {
   const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
   swarm.addPoints('shop_data', ...ofData).addPoints('shop_files', ...ofFiles)
@@ -445,6 +447,42 @@ test.each<[string, readonly number[], readonly number[], number, readonly string
   const sorted = restores.toSorted((a, b) => (a.name < b.name ? -1 : 1))
   expect(sorted.map(({ nodeId, snapshot }) => `${nodeId} ${snapshot}`)).toEqual(expected)
   expect(swarm.where('pr_db')).toHaveLength(1)
+  expect(swarm.data.copies.some(({ isApart }) => isApart)).toBe(expected[0] !== expected[1])
+})
+
+test.each<[string, readonly number[], string, string]>([
+  ['are much newer than their checkpoint', [60], 'p', 'abcd1234 abcd1234'],
+  ['share no checkpoint', [4], 'p', 'abcd1234 abcd1234'],
+  ['have the instant of the only checkpoint', [], 'c60', 'c60 abcd1234'],
+])('two copies take the backups of a set that %s', (_case, ofFiles, pointId, expected) => {
+  const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
+  swarm.addPoints('shop_data', 60).addPoints('shop_files', ...ofFiles)
+  for (const volume of [swarm.volume('shop_data'), swarm.volume('shop_files')]) {
+    const stack = { ...emptyStackMarks, pointId }
+    const backups = { ...defined(volume.backups, 'backups'), stack }
+    swarm.write([{ kind: 'update', table: 'volumes', object: { ...volume, backups } }])
+  }
+
+  const { copies } = swarm.preview({ db: { mounts: ['pr_data', 'pr_files'] } }).data
+
+  expect(copies.map((each) => each.checkpointId || each.backupId).join(' ')).toBe(expected)
+  expect(copies).toMatchObject([{ isApart: false }, { isApart: false }])
+})
+
+test('one copy takes a backup that is much newer than its checkpoint', () => {
+  const { copies } = new Swarm().addPoints('shop_data', 60).preview().data
+
+  expect(copies).toMatchObject([{ backupId: 'abcd1234', isApart: false }])
+})
+
+test('the deployment says that its copies are not from one instant', () => {
+  const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
+  const before = swarm.view
+  const { view: after, data } = swarm.preview({ db: { mounts: ['pr_data', 'pr_files'] } })
+
+  const { Warnings } = describeDataEffect({ before, after }, 'pr', dataToJson(after, data))
+
+  expect(Warnings).toContainEqual(expect.stringContaining('not from one instant'))
 })
 
 /** Each return has the ages of its end and of its target. The backup is from before the last one. */

@@ -66,6 +66,7 @@ const PreviewDataJson = object(
   {
     Job: about(text, "the source's service that cleans the copies"),
     Error: about(text, 'why the preview has got no data'),
+    IsMixed: about(flag, 'set if the copies are not from one instant'),
   },
 )
 const Data = about(PreviewDataJson, "for a preview with copies of another stack's data")

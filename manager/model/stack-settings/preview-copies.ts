@@ -21,6 +21,7 @@ import { mayExpandTo } from '../../../rules/volume-mounts.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { type Instant, listLine, newBackupPoint, PRESENT, toInstant } from '../checkpoints/line.ts'
+import { sharesInstant } from '../checkpoints/points.ts'
 import { isGlobal } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -38,12 +39,19 @@ type Namesake = {
   readonly users: readonly Service[]
 }
 
-/** `points` are the ways to get the data, the best one first. */
-type Wish = Namesake & { readonly source: SwarmVolume; readonly points: readonly Point[] }
-type Point = Pick<DataCopy, 'wallMs' | 'backupId'> & { readonly checkpoint?: Checkpoint }
+/** `line` has the stored points, newest first. `backup` is the last one, unless it cannot be used. */
+type Supply = { readonly line: readonly Point[]; readonly backup: Point | undefined }
+type Wish = Namesake & Supply & { readonly source: SwarmVolume }
+
+/** Points of several volumes are from one instant if they have the same `instantId`, and it is not ''. */
+type Point = Pick<DataCopy, 'wallMs' | 'backupId'> & {
+  readonly instantId: string
+  readonly checkpoint?: Checkpoint
+}
+type Way = { readonly copy: DataCopy; readonly point: Point }
 
 const COPIES_MAX = 100
-/** A checkpoint is faster and shares its instant with others, so a backup must be this much newer. */
+/** A checkpoint is faster, so a backup must be this much newer. */
 const CHECKPOINT_LEAD_MS = 15 * MINUTE_MS
 
 /** `view` has the preview's services. `left` names the volumes that may begin empty. */
@@ -65,19 +73,62 @@ export function chooseCopies(
     throw refusal(`a preview may copy at most ${COPIES_MAX} volumes, not ${namesakes.length}`)
   const sources = namesakes.flatMap(({ sourceName }) => findVolume(view, sourceName) ?? [])
   const at = data.atWallMs === 0 ? PRESENT : toInstant(view, sources, data.atWallMs)
-  const sharedId = findSharedPoint(view, sources, at)
   const refusals = new Refusals()
   const wishes = namesakes.flatMap(
     (each) =>
       refusals.attempt(() => {
         checkTarget(view, settings, each, namesakes)
-        return toWish(view, each, at, sharedId)
+        return toWish(view, each, at)
       }) ?? [],
   )
   refusals.throwAny()
-  const copies: DataCopy[] = []
-  for (const wish of wishes) copies.push(chooseCopy(view, wish, copies))
-  return copies
+  const ways = chooseWays(view, wishes)
+  const ids = new Set(ways.map(({ point }) => point.instantId))
+  const isApart = ways.length > 1 && (ids.size > 1 || ids.has(''))
+  return ways.map(({ copy }) => ({ ...copy, isApart }))
+}
+
+/** Takes one instant if there is one that the nodes can copy. Otherwise few volumes leave the others. */
+function chooseWays(view: View, wishes: readonly Wish[]): readonly Way[] {
+  const tryPoints = (select: (wish: Wish) => readonly Point[]): readonly Way[] | string => {
+    const ways: Way[] = []
+    for (const wish of wishes) {
+      const chosen = ways.map(({ copy }) => copy)
+      const way = chooseCopy(view, wish, select(wish), chosen)
+      if (typeof way === 'string') return way
+      ways.push(way)
+    }
+    return ways
+  }
+  for (const id of wishes.length > 1 ? listShared(wishes) : []) {
+    const ways = tryPoints((wish) => listAt(wish, id))
+    if (typeof ways !== 'string') return ways
+  }
+  const withLine = wishes.filter(({ line }) => line.length > 0)
+  const [commonId] = withLine.length > 1 ? listShared(withLine) : []
+  const ways = tryPoints((wish) => [...listAt(wish, commonId), ...listBest(wish)])
+  if (typeof ways === 'string') throw refusal(ways, 'failed-precondition')
+  return ways
+}
+
+function listAt({ line, backup }: Supply, id: string | undefined): readonly Point[] {
+  return [...line, backup ?? []].flat().filter(({ instantId }) => instantId === id)
+}
+
+/** Returns the best instants that all of these volumes have. */
+function listShared(all: readonly Supply[]): readonly string[] {
+  const isShared = ({ instantId }: Point): boolean =>
+    instantId !== '' && all.every((each) => listAt(each, instantId).length > 0)
+  const point = all[0]?.line.find(isShared)
+  const backup = all.flatMap((each) => each.backup ?? []).find(isShared)
+  return listBest({ line: point ? [point] : [], backup }).map(({ instantId }) => instantId)
+}
+
+/** Returns the newest stored point and the last backup, the better one first. */
+function listBest({ line: [point], backup }: Supply): readonly Point[] {
+  const leadMs = point?.checkpoint ? CHECKPOINT_LEAD_MS : 0
+  const isOutdated = point && backup && backup.wallMs > point.wallMs + leadMs
+  return (isOutdated ? [backup] : [point, backup]).flatMap((each) => each ?? [])
 }
 
 /** Pairs each volume `STACK_rest` with the volume `SOURCE_rest` or `rest` that the source stack owns. */
@@ -142,21 +193,7 @@ function mayMount({ spec, previousSpec }: Service, name: string): boolean {
     )
 }
 
-/** Returns the id of the newest checkpoint that all volumes with checkpoints have from one instant. */
-function findSharedPoint(
-  view: View,
-  sources: readonly SwarmVolume[],
-  at: Instant,
-): string | undefined {
-  const lines = sources
-    .map((source) => listLine(view, source, at).filter((each) => each.backupId === ''))
-    .filter((points) => points.length > 0)
-  const isShared = ({ id }: Checkpoint): boolean =>
-    lines.every((points) => points.some((each) => each.id === id && !each.isApart))
-  return lines.length > 1 ? lines[0]?.find(isShared)?.id : lines[0]?.[0]?.id
-}
-
-function toWish(view: View, namesake: Namesake, at: Instant, sharedId: string | undefined): Wish {
+function toWish(view: View, namesake: Namesake, at: Instant): Wish {
   const { name, sourceName } = namesake
   const refuse = (reason: string): never => {
     throw refusal(
@@ -166,16 +203,13 @@ function toWish(view: View, namesake: Namesake, at: Instant, sharedId: string | 
   }
   const source = findVolume(view, sourceName) ?? refuse('it has no home')
   const backup = findBackup(view, source, at)
-  const ancestors = listLine(view, source, at)
-  const found = ancestors.find(({ id }) => id === sharedId) ?? ancestors[0]
-  const backups = typeof backup === 'string' ? [] : [backup]
-  if (found === undefined)
-    return typeof backup === 'string' ? refuse(backup) : { ...namesake, source, points: backups }
-  const { wallMs, backupId } = found
-  const point = backupId === '' ? { wallMs, backupId, checkpoint: found } : { wallMs, backupId }
-  const leadMs = backupId === '' ? CHECKPOINT_LEAD_MS : 0
-  const isOutdated = backups.some((each) => each.wallMs > wallMs + leadMs)
-  return { ...namesake, source, points: isOutdated ? backups : [point, ...backups] }
+  const line = listLine(view, source, at).map((checkpoint): Point => {
+    const { id, wallMs, backupId } = checkpoint
+    const instantId = sharesInstant(checkpoint) ? id : ''
+    return { wallMs, backupId, instantId, ...(backupId === '' && { checkpoint }) }
+  })
+  if (typeof backup !== 'string') return { ...namesake, source, line, backup }
+  return line.length > 0 ? { ...namesake, source, line, backup: undefined } : refuse(backup)
 }
 
 /** Only the node can tell which backup an earlier time means, so that point has no id and no time. */
@@ -188,15 +222,21 @@ function findBackup(view: View, source: SwarmVolume, at: Instant): Point | strin
   if (at.wallMs >= succeededWallMs) {
     const last = newBackupPoint(snapshot, succeededWallMs)
     return listLine(view, source, at, [last]).some(({ backupId }) => backupId === snapshot)
-      ? { backupId: snapshot, wallMs: succeededWallMs }
+      ? { backupId: snapshot, wallMs: succeededWallMs, instantId: backups.stack?.pointId ?? '' }
       : 'its data went back after its last backup, and it has not been saved since'
   }
   if (at.wallMs < backups.oldestWallMs)
     return 'all of its checkpoints and backups are from after that time'
-  return { backupId: '', wallMs: 0 }
+  return { backupId: '', wallMs: 0, instantId: '' }
 }
 
-function chooseCopy(view: View, wish: Wish, chosen: readonly DataCopy[]): DataCopy {
+/** Returns the first of the points that a node can copy, or why there is none. */
+function chooseCopy(
+  view: View,
+  wish: Wish,
+  points: readonly Point[],
+  chosen: readonly DataCopy[],
+): Way | string {
   const { name, sourceName, source } = wish
   const bytes = source.usage?.usedBytes ?? 0
   const promised = [
@@ -220,18 +260,16 @@ function chooseCopy(view: View, wish: Wish, chosen: readonly DataCopy[]): DataCo
         : undefined)
     )
   }
-  const ways = wish.points.flatMap((point) =>
+  const ways = points.flatMap((point) =>
     listNodes(view, wish, point, chosen).map((node) => ({ point, node })),
   )
   const way = ways.find(({ node, point }) => findObstacle(node, point) === undefined)
   if (way === undefined)
-    throw refusal(
-      `volume ${name} cannot get a copy of ${sourceName}: ${ways[0] ? findObstacle(ways[0].node, ways[0].point) : 'the node that has its backups is gone'}`,
-      'failed-precondition',
-    )
-  const { wallMs, backupId, checkpoint } = way.point
+    return `volume ${name} cannot get a copy of ${sourceName}: ${ways[0] ? findObstacle(ways[0].node, ways[0].point) : 'the node that has its backups is gone'}`
+  const { point, node } = way
+  const { wallMs, backupId, checkpoint } = point
   const copy = { ...emptyDataCopy, name, sourceName, bytes, wallMs, backupId }
-  return { ...copy, checkpointId: checkpoint?.id ?? '', nodeId: way.node.id }
+  return { point, copy: { ...copy, checkpointId: checkpoint?.id ?? '', nodeId: node.id } }
 }
 
 /** The best node suits the services, has the other copies, and does not run production's tasks. */
