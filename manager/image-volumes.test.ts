@@ -1,5 +1,6 @@
 /** Tests that the paths of an image's `VOLUME` and anonymous mounts get volumes, and keep them. */
 import { describe, expect, test } from 'vitest'
+import { defined } from '../lib/assert.ts'
 import { DAY_MS } from '../lib/clock.ts'
 import { FILES_LABEL, STACK_LABEL } from '../lib/docker/labels.ts'
 import { emptyToken, type Token } from '../proto/gen/access.ts'
@@ -15,6 +16,7 @@ import {
 import { emptyMount, type ServiceSpec } from '../proto/gen/specs.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { specOf, VolumeSwarm, volumeMount, type Wanted } from '../test/volume-swarm.ts'
+import { getCluster } from './ca/ca.ts'
 import { handleWrite } from './handlers.ts'
 import { findPreview } from './model/stack-settings/previews.ts'
 import { listChangedSince, listRevisions } from './model/stacks.ts'
@@ -275,6 +277,97 @@ describe('a task that runs with an anonymous volume', () => {
     swarm.accept(swarm.toDeployment({ image: 'db:2' }), name)
 
     expect(swarm.mounted()).toEqual([name])
+  })
+
+  function listImports(swarm: Swarm): readonly unknown[] {
+    return swarm.answered.flatMap(({ kind, name, nodeId, files }) =>
+      kind === 'import' ? [[name, nodeId, files?.taskId, files?.folder]] : [],
+    )
+  }
+
+  test.each<[string, (swarm: Swarm, nodeId: string) => void]>([
+    ['a crash', (swarm) => swarm.exit('shop_db')],
+    ['a drain', (swarm, nodeId) => swarm.setAvailability(nodeId, 'drain')],
+    [
+      'an outage',
+      (swarm, nodeId) => {
+        swarm.turn(nodeId, 'down')
+        swarm.pass(600_000)
+        swarm.turn(nodeId, 'ready')
+      },
+    ],
+  ])('leaves its files to its successor after %s', (_, end) => {
+    const swarm = start()
+    const { id, nodeId } = defined(swarm.running('shop_db')[0], 'it runs')
+
+    end(swarm, nodeId)
+    swarm.pass(120_000)
+
+    expect(listImports(swarm)).toEqual([[KEPT, nodeId, id, PATH]])
+    expect(swarm.mounted()).toEqual([[KEPT]])
+  })
+
+  test('is stopped before its files are read', () => {
+    const swarm = start()
+    swarm.held.add('stop')
+    swarm.setAvailability(swarm.where('shop_db')[0] ?? '', 'drain')
+    swarm.pass(20_000)
+
+    expect(listImports(swarm)).toEqual([])
+  })
+
+  test('has no successor while its node is down, and its container stays', () => {
+    const swarm = start()
+    const { id, nodeId } = defined(swarm.running('shop_db')[0], 'it runs')
+    const cluster = getCluster(swarm.view)
+    const spec = cluster.spec && { ...cluster.spec, taskHistoryLimit: 0 }
+    swarm.write([{ kind: 'update', table: 'clusters', object: { ...cluster, spec } }])
+    swarm.held.add('import')
+    swarm.exit('shop_db')
+    swarm.turn(nodeId, 'down')
+    swarm.release()
+    swarm.pass(600_000)
+    const reasons = swarm.reasons('shop_db')
+    expect(() => swarm.removeNode(nodeId)).toThrow(/only copy of the files of shop_db in \/var/)
+    swarm.turn(nodeId, 'ready')
+    swarm.pass(120_000)
+
+    expect(reasons).toEqual([expect.stringMatching(/waits for the files of task .* --empty/)])
+    expect([listImports(swarm), swarm.mounted()]).toEqual([[[KEPT, nodeId, id, PATH]], [[KEPT]]])
+    expect(swarm.tasks('shop_db')).toHaveLength(1)
+  })
+
+  test('has no successor until a copy of its files succeeds', () => {
+    const swarm = start()
+    swarm.failing.set('import', 'the disk is full')
+    swarm.exit('shop_db')
+    swarm.pass(30_000)
+    const [mounted, reasons] = [swarm.mounted(), swarm.reasons('shop_db')]
+    swarm.failing.clear()
+    swarm.pass(600_000)
+
+    expect([mounted, reasons]).toEqual([[], [expect.stringContaining('the disk is full')]])
+    expect(swarm.mounted()).toEqual([[KEPT]])
+  })
+
+  test('leaves no volume that waits for it, once its loss is accepted', () => {
+    const swarm = start()
+    swarm.failing.set('import', 'the disk is full')
+    swarm.exit('shop_db')
+    swarm.pass(30_000)
+    const names = [...swarm.view.volumes.list()].map(({ name }) => name)
+
+    swarm.accept({ kind: 'stackRemove', stackRemove: { ...emptyStackRemove, name: 'shop' } }, names)
+
+    expect(swarm.deploy().mounted()).toEqual([[KEPT]])
+  })
+
+  test('stops the removal of its stack', () => {
+    const stackRemove = { ...emptyStackRemove, name: 'shop' }
+
+    expect(() => start().send({ kind: 'stackRemove', stackRemove })).toThrow(
+      /shop_db would lose its files in \/var\/lib\/db.*--accept-loss shop_db-db-\w+-1/,
+    )
   })
 
   test('in another slot gets a successor in the first one', () => {

@@ -18,12 +18,18 @@ import { listAwaitedPaths, listUnkeptPaths } from '../rules/data/image-volumes.t
 import { ADMIN, isInScope } from './model/access/access.ts'
 import { listOwners } from './model/access/ownership.ts'
 import { checkShares } from './model/access/shares.ts'
-import { isOfKeptSource, nameKeptSource, withKeptPaths } from './model/mounts/kept-volumes.ts'
+import {
+  isOfKeptSource,
+  nameInSlot,
+  nameKeptSource,
+  withKeptPaths,
+} from './model/mounts/kept-volumes.ts'
+import { findUnkeptTask, listAnonymousPaths } from './model/mounts/unkept-data.ts'
 import { checkObjectSizes } from './model/object-size.ts'
 import { isSameProgram } from './model/outdated-task.ts'
 import { findPreview } from './model/stack-settings/previews.ts'
 import { findStackName, isSameSpec, listRevisions } from './model/stacks.ts'
-import { newTask, withManagerState } from './model/task.ts'
+import { newTask, withDesired, withManagerState } from './model/task.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { NOTHING, newReconciler, serviceOfKey } from './orchestrator/reconciler.ts'
 import { createTask, updateTask } from './orchestrator/slots.ts'
@@ -33,6 +39,8 @@ import type { Change } from './store/change.ts'
 import { viewAfter } from './store/draft.ts'
 import type { Reconcile, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
+import { bequeath } from './volumes/anonymous/bequests.ts'
+import { storeVolume } from './volumes/transitions.ts'
 
 export function newImageVolumeReconciler(): Reconcile {
   return newReconciler({
@@ -85,11 +93,31 @@ function keepPaths(
   const stored = isCurrent
     ? storeSpec(round, service, withKeptPaths(current, sources, previewId))
     : []
+  const standIn = newStandIn(round, { ...service, spec: version }, task)
   return [
     ...stored,
+    ...inherit(round, service, standIn.slot, sources),
     { kind: 'remove', table: 'tasks', id: task.id },
-    createTask(newStandIn(round, { ...service, spec: version }, task)),
+    createTask(standIn),
   ]
+}
+
+/** The new volumes get the files of a predecessor's anonymous ones, so that task must end first. */
+function inherit(
+  round: Round,
+  service: Service,
+  slot: number,
+  sources: ReadonlyMap<string, string>,
+): readonly Change[] {
+  const last = findUnkeptTask(round.view, service)
+  if (last === undefined) return []
+  const changes = listAnonymousPaths(last).flatMap((path) => {
+    const source = sources.get(path)
+    const volume = source && bequeath(round, nameInSlot(source, slot), last, path)
+    return volume ? [storeVolume(round.view, volume)] : []
+  })
+  if (changes.length === 0 || !isWanted(last.desiredState)) return changes
+  return [...changes, updateTask(withDesired(last, 'shutdown', round.now))]
 }
 
 /** The task has no container yet, so it can vanish without a trace in the service's history. */

@@ -76,7 +76,7 @@ import { Freezer } from '../volumes/freezer.ts'
 import { readMountHost } from '../volumes/mount-host.ts'
 import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
-import { listVolumeUsers } from '../volumes/volume-users.ts'
+import { findTaskFolder, listVolumeUsers } from '../volumes/volume-users.ts'
 import { ContainerVolumes } from '../volumes/volumes.ts'
 import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
@@ -282,6 +282,7 @@ export class ContainerdRuntime implements Runtime {
         runDirectory,
         killContainer: (id) => this.inspection.signal(id, constants.signals.SIGKILL),
         exec: (taskId, exec) => this.exec(taskId, exec),
+        findTaskFolder: (taskId, path) => findTaskFolder(client, taskId, path),
         provideImage: async (wanted, volumeId, signal) => {
           // The pruner keeps the last images of each service, and here the volume stands in for one.
           const request = { ...wanted, serviceId: volumeId }

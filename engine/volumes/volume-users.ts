@@ -5,7 +5,7 @@
 
 import type { Container } from '../../proto/gen/containerd/containers.ts'
 import type { ContainerdClient } from '../containerd/client.ts'
-import { listRecords } from '../containerd/container-records.ts'
+import { findRecord, listRecords, specOf } from '../containerd/container-records.ts'
 import {
   CONTAINER_FILTERS,
   EXIT_LABEL,
@@ -34,4 +34,14 @@ export function readVolumeUser(record: Container): VolumeUser {
     names: names.split(' ').filter((name) => name !== ''),
     state: labels.has(EXIT_LABEL) ? 'ended' : isStarted ? 'started' : 'created',
   }
+}
+
+/** Returns the host's folder that the container has at this path. */
+export async function findTaskFolder(
+  client: ContainerdClient,
+  taskId: string,
+  path: string,
+): Promise<string | undefined> {
+  const record = await findRecord(client, taskId)
+  return record && specOf(record).mounts.find(({ destination }) => destination === path)?.source
 }

@@ -89,6 +89,9 @@ function isDirtyBy(
   at: { readonly service: Service; readonly node: Node | undefined },
 ): boolean {
   if (difference.more) return true
+  // A program that has done its work needs neither its node nor its image any more.
+  const isDone = getState(task) === 'complete' && (task.spec?.restart?.condition ?? 'any') !== 'any'
+  if (isDone) return false
   if (difference.registryAuth && !hasImage(task)) return true
   return difference.placement && (at.node === undefined || !matchesPlacement(at.service, at.node))
 }

@@ -10,6 +10,8 @@
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
+import { hasStarted } from '../model/mounts/host-folders.ts'
+import { findUnkeptTask, listAnonymousPaths } from '../model/mounts/unkept-data.ts'
 import { isLeftover } from '../model/networks.ts'
 import { getState, isDead, isJobTask, withDesired, withManagerState } from '../model/task.ts'
 import { isUnderWay } from '../model/update-status.ts'
@@ -85,7 +87,10 @@ function reconcileTask(round: Round, taskId: string): KeyOutcome {
   const task = round.view.tasks.get(taskId)
   if (task === undefined) return NOTHING
   const changes = planCleanup(round, task)
-  const key = changes.length === 0 && isDead(task) ? slotKey(task) : undefined
+  // The start of a task ends the need for the anonymous volumes of its predecessor.
+  const mayTrim =
+    isDead(task) || (hasStarted(task) && (task.keepsVolumes || listAnonymousPaths(task).length > 0))
+  const key = changes.length === 0 && mayTrim ? slotKey(task) : undefined
   const networkIds = task.networks.map(({ networkId }) => networkId)
   const inWayMs = getBlockingUntilMs(round.view, task)
   return {
@@ -170,8 +175,11 @@ function trimSlot({ view, now }: Round, key: string): KeyOutcome {
   // enforce its limit.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
   const iteration = dead[0]?.scheduled ? dead[0].jobIteration : (service?.jobStatus?.iteration ?? 0)
+  // A node deletes anonymous volumes with their task.
+  const unkept = service && findUnkeptTask(view, service)
   const candidates = dead.filter(
     (task) =>
+      task.id !== unkept?.id &&
       !(isFree && task === tasks.at(-1)) &&
       task !== findDone(tasks, iteration) &&
       !isFailureEvidence(task, tasks, service),

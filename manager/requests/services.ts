@@ -25,9 +25,9 @@ import {
 import {
   emptyAnnotations,
   emptyServiceSpec,
-  type FileReference,
   type SecretSpec,
   type ServiceSpec,
+  type TaskSpec,
 } from '../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
 import type { FileKind } from '../../rules/file-target.ts'
@@ -39,6 +39,7 @@ import { isFromFile, keepFollowedImage } from '../model/following/tag-redeployme
 import { checkTagSettings } from '../model/following/tag-settings.ts'
 import { getFormerSpec } from '../model/history/former-specs.ts'
 import { rerunsInRollback } from '../model/history/one-time.ts'
+import { findPastRun } from '../model/history/past-run.ts'
 import { judgeService, type Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
@@ -49,6 +50,7 @@ import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
 import { keepEquivalent } from '../model/specs/equivalent-specs.ts'
+import { withNewestFiles, withRenewedFiles } from '../model/specs/renewed-files.ts'
 import { isCleaning } from '../model/stack-settings/preview-data.ts'
 import {
   endRevisions,
@@ -132,7 +134,9 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
   requireVersion(service, request.version)
   if (request.rollback) return rollBackManually(view, service, request.revision, context)
   const { spec: sent = emptyServiceSpec, registryAuthFrom, canary = '' } = request
-  const spec = isFromFile(sent) ? keepFollowedImage(service, sent) : sent
+  const asked = isFromFile(sent) ? keepFollowedImage(service, sent) : sent
+  const reruns = findPastRun(view, service) && replacesTasks(service, { ...service, spec: asked })
+  const spec = reruns && asked.task ? { ...asked, task: withNewestFiles(view, asked.task) } : asked
   const changes = changeSpec(view, { service, spec, registryAuthFrom, canary }, context)
   const warnings = listStayingMounts(service, spec, context.acceptedLosses)
   const reply = warnings.length === 0 ? { id: service.id } : { id: service.id, warnings }
@@ -256,7 +260,8 @@ export type NewestVersion = {
 
 /**
  * Switches services from older versions of the given secrets and configs to the newest versions.
- * This works like an update by a user, except that jobs do not rerun.
+ * This works like an update by a user, except that jobs do not rerun. A one-time service that has run
+ * keeps its spec, and gets the newest versions with its next run.
  *
  * A service that uses several of these secrets or configs gets a single update. With separate
  * updates, a rollback would restore an intermediate spec that no task ever ran.
@@ -270,22 +275,23 @@ export function referToVersions(
   for (const { kind, object } of newest)
     for (const { id } of listVersions(view, kind, object.spec.annotations?.name ?? ''))
       if (id !== object.id) idsByOld.set(id, object.id)
-  const renew = (references: readonly FileReference[]): readonly FileReference[] =>
-    references.map((reference) => {
-      const id = idsByOld.get(reference.id)
-      return id === undefined ? reference : { ...reference, id }
-    })
+  const renew = (task: TaskSpec): TaskSpec => withRenewedFiles(task, ({ id }) => idsByOld.get(id))
   return [...view.services.list()].flatMap((service): readonly Put<'services'>[] => {
     const { spec } = service
     const container = spec?.task?.container
     if (spec?.task === undefined || container === undefined || isCleaning(service)) return []
+    const run = findPastRun(view, service)
+    if (run !== undefined) {
+      // Its file now names the newest versions, which alone must not repeat a completed run.
+      const known = service.sparedTask ?? spec.task
+      if (run === 'failed' || isEqual(renew(known), known)) return []
+      return [
+        { kind: 'update', table: 'services', object: { ...service, sparedTask: renew(known) } },
+      ]
+    }
     const { secrets, configs } = container
     if (![...secrets, ...configs].some(({ id }) => idsByOld.has(id))) return []
-    const renewed = { ...container, secrets: renew(secrets), configs: renew(configs) }
-    const object = withSpec({ view, now }, service, {
-      ...spec,
-      task: { ...spec.task, container: renewed },
-    })
+    const object = withSpec({ view, now }, service, { ...spec, task: renew(spec.task) })
     return [{ kind: 'update', table: 'services', object }]
   })
 }

@@ -538,7 +538,7 @@ function updateOtherUsers(
   )
   draft.apply(changes)
   return changes
-    .filter(({ object }) => object.jobStatus === undefined)
+    .filter(({ object }) => object.jobStatus === undefined && object.sparedTask === undefined)
     .map(({ object }) => outcomeOf('service', nameOfSpec(object.spec), object.id, 'update'))
 }
 

@@ -4,6 +4,7 @@ import { findFailure, formatImage } from '../model/following/tag-failures.ts'
 import { formatSource, type TagSettings } from '../model/following/tag-settings.ts'
 import { type Followed, isBusy } from '../model/following/tag-status.ts'
 import { listSuccessors, type VersionRange } from '../model/following/tag-versions.ts'
+import { findPastRun } from '../model/history/past-run.ts'
 import type { View } from '../store/view.ts'
 import type { Answers, Reading } from './lookups.ts'
 
@@ -25,6 +26,13 @@ export function chooseImage(
   { service, settings, following }: Followed,
   read: Read,
 ): Choice {
+  if (findPastRun(view, service) !== undefined)
+    return {
+      kind: 'stay',
+      note: newNote(
+        'the service has ended, and a new image would run it again: deploy it yourself',
+      ),
+    }
   const { name, repository, range } = settings
   const listed = range && read('tags', repository)
   if (listed !== undefined && listed.kind !== 'known') return listed

@@ -43,6 +43,18 @@ describe('a tag', () => {
     expect(shop.status.message).toBe('')
   })
 
+  test('a new image does not run a one-time service again', () => {
+    const shop = follow({ task: { restart: { condition: 'none' } } })
+    for (const { id } of shop.world.wantedOf(shop.web.id)) shop.world.report(id, 'complete')
+
+    shop.run(10).push('prod', 'a2').run(60)
+
+    expect([shop.deployed, shop.status.message]).toEqual([
+      [],
+      expect.stringContaining('run it again'),
+    ])
+  })
+
   test('services with one image share one request, and an idle following writes nothing', () => {
     const shop = follow()
     for (const name of ['shop_a', 'shop_b'])

@@ -93,7 +93,12 @@ function checkReplaced(view: View, volume: SwarmVolume, { replace }: VolumeImpor
 }
 
 /** A new volume gets its mirror's form at once, because a later conversion would stop its tasks. */
-function withForm(view: View, volume: SwarmVolume, node: Node, usedBytes: number): SwarmVolume {
+export function withForm(
+  view: View,
+  volume: SwarmVolume,
+  node: Node,
+  usedBytes: number,
+): SwarmVolume {
   if (volume.nodeId !== '') return volume
   const usage = { ...emptyVolumeUsage, usedBytes }
   const expected = { ...volume, nodeId: node.id, needsRestore: false, usage }

@@ -204,6 +204,8 @@ function findError(view: View, member: Member): string | undefined {
   const needed = kind === 'move' ? [nodeId, operation.nodeId] : [operation.nodeId]
   const missing = needed.find((id) => !isNodeUp(view, id))
   if (missing !== undefined) return `${nameOfNodeId(view, missing)} is not available any more`
+  // Only the task's node has its files, which can leave a drained node once they are a volume.
+  if (operation.files?.taskId) return undefined
   const availability = view.nodes.get(operation.nodeId)?.spec?.availability
   if (operation.nodeId === nodeId || availability === 'active' || cause === 'newer-copy')
     return undefined

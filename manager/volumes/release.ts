@@ -21,8 +21,15 @@ export function planRelease(
   const remove = { nodeId, canWait, awaitedId }
   if (volume !== undefined && isKeptOn(view, volume, nodeId))
     return { name, action: { kind: 'remove', remove }, version: undefined }
-  if (volume?.nodeId === nodeId)
+  if (volume?.nodeId === nodeId) {
+    // The node can set aside only the files that a claim has marked. Those of a first use are empty.
+    if (volume.claim?.isFirstUse === false && !isDisposable(view, volume))
+      throw refusal(
+        `volume ${name} is still being set up, so its files could not be kept: try again, or, to delete them at once, first run 'tsswarm volume forget ${name}'`,
+        'failed-precondition',
+      )
     return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }
+  }
   const former = volume?.copies.findLast((copy) => copy.nodeId === nodeId)
   if (former !== undefined && volume?.untidyNodeIds.includes(nodeId))
     throw refusal(
@@ -33,9 +40,13 @@ export function planRelease(
 }
 
 function isKeptOn(view: View, volume: SwarmVolume, nodeId: string): boolean {
-  const { name, claim, settings, untidyNodeIds } = volume
+  const { claim, untidyNodeIds } = volume
   // The node may have missed the answer to its first request.
   if (volume.nodeId !== nodeId)
     return untidyNodeIds.includes(nodeId) && listRemovedCopies(volume).at(-1)?.nodeId === nodeId
-  return !claim && !settings?.perNode && !isPreviewVolume(view, name)
+  return !claim && !isDisposable(view, volume)
+}
+
+function isDisposable(view: View, { name, settings }: SwarmVolume): boolean {
+  return settings?.perNode === true || isPreviewVolume(view, name)
 }

@@ -8,6 +8,7 @@ import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { getVolumeState, type StateKind } from '../model/volumes/life-cycle.ts'
 import type { View } from '../store/view.ts'
 import { adoptCopy } from './adoption.ts'
+import { importBequest } from './anonymous/bequests.ts'
 import { advanceBackup } from './backups/stages.ts'
 import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
 import { findCopies } from './found-copies.ts'
@@ -62,6 +63,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [handOver, NAMED],
   [adoptCopy, [...HOMED, 'new', 'restore-due']],
   [restoreIfDue, ['needs-restore', 'restore-due']],
+  [importBequest, ['needs-restore']],
   [failOver, ['home-lost']],
   // Planned work can wait. A move gives its copy the grown size, and a backup may need the form that
   // a move makes.

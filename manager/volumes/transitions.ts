@@ -38,7 +38,11 @@ export function storeVolume(view: View, object: SwarmVolume): Change {
   const from = getVolumeState(view, before).kind
   const to = getVolumeState(view, object).kind
   const facts = { volume: object.name, from, to, epoch: object.epoch, lastEpoch: before.lastEpoch }
-  const isAllowed = from === to || NEXT[from].includes(to) || isRemoval(before, object)
+  // A volume without a home begins or ends its wait for the files of a task.
+  const isBequest =
+    before.imported?.taskId !== object.imported?.taskId &&
+    [from, to].every((kind) => kind === 'new' || kind === 'needs-restore')
+  const isAllowed = from === to || NEXT[from].includes(to) || isRemoval(before, object) || isBequest
   assert(isAllowed, 'a volume keeps to its life cycle', facts)
   assert(keepsOperation(before, object), 'an operation goes forward until it ends', facts)
   assert(givesNewEpochs(before, object), 'no epoch is given out twice', facts)

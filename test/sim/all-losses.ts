@@ -1,4 +1,5 @@
 /** The simulated clients accept each loss, so that the checkers see what the managers do after one. */
+import { listUnkeptLosses } from '../../manager/model/mounts/unkept-data.ts'
 import type { World } from './world.ts'
 
 export function listAllLosses(world: World): readonly string[] {
@@ -10,5 +11,9 @@ export function listAllLosses(world: World): readonly string[] {
   const folders = [...view.nodes.list()].flatMap(({ folderUses }) =>
     folderUses.flatMap(({ paths }) => paths),
   )
-  return [...new Set([...names, ...folders])]
+  const removals = [...view.services.list()].map(
+    ({ id }) => ({ kind: 'remove', table: 'services', id }) as const,
+  )
+  const unkept = listUnkeptLosses(view, removals).map(({ volume }) => volume)
+  return [...new Set([...names, ...folders, ...unkept])]
 }

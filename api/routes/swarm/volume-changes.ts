@@ -67,6 +67,7 @@ export const volumeChangeRoutes: readonly Route[] = [
         allowInconsistent: body.AllowInconsistent ?? false,
         replacesFolder: body.ReplacesFolder ?? false,
         otherServices: [],
+        taskId: '',
       },
       nodeId: await findId(body.Node),
       replace: body.Replace ?? false,

@@ -12,7 +12,11 @@ import { HardLinks } from '../../../lib/io/hard-links.ts'
 import { withTimeout } from '../../../lib/io/timeout.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { UploadToVolume } from '../../../proto/gen/container-streams.ts'
-import { emptyImportedFiles, type VolumeOrder } from '../../../proto/gen/volumes.ts'
+import {
+  emptyImportedFiles,
+  type ImportedFiles,
+  type VolumeOrder,
+} from '../../../proto/gen/volumes.ts'
 import { getFirstBytes } from '../../../rules/data/growth.ts'
 import { BYTES_PER_INODE } from '../../../rules/data/inodes.ts'
 import { O_PATH, toRefusal } from '../../files/open-in-root.ts'
@@ -25,10 +29,12 @@ import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
 
-type ImportsOptions = {
+export type ImportsOptions = {
   readonly directory: string
   readonly store: VolumeStore
   readonly copies: Copies
+  /** Returns the host's folder that a task's container has at this path. */
+  readonly findTaskFolder?: (taskId: string, path: string) => Promise<string | undefined>
 }
 type Archive = AsyncIterable<Uint8Array>
 type Source = {
@@ -96,8 +102,14 @@ export class Imports {
     return this.#meetings.getOrInsertComputed(keyOf(wanted), () => new Meeting())
   }
 
+  async #getFolder({ taskId, folder }: ImportedFiles): Promise<string> {
+    const found = taskId === '' ? folder : await this.#options.findTaskFolder?.(taskId, folder)
+    if (found !== undefined) return found
+    throw refusal(`this node has no container of task ${taskId} with ${folder}`, 'not-found')
+  }
+
   async #readFolder({ files = emptyImportedFiles }: VolumeOrder): Promise<Source> {
-    const { folder, allowInconsistent } = files
+    const [folder, { allowInconsistent }] = [await this.#getFolder(files), files]
     const refuse = (error: unknown): Promise<never> => Promise.reject(toRefusal(error, folder))
     if (isWithin(await realpath(this.#options.directory), await realpath(folder).catch(refuse)))
       throw refusal(`${folder} holds the node's volumes: name a folder with the data alone`)

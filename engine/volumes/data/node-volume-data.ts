@@ -48,7 +48,7 @@ import { Download, toWish } from './download.ts'
 import { Filling } from './filling.ts'
 import type { HomeLinksOptions } from './home-links.ts'
 import { HomeLinks } from './home-links.ts'
-import { Imports } from './imports.ts'
+import { Imports, type ImportsOptions } from './imports.ts'
 import { Inventory } from './inventory.ts'
 import { LiveCopies, refuseWriters } from './live-copies.ts'
 import { Looks } from './looks.ts'
@@ -72,7 +72,8 @@ export type NodeVolumeDataOptions = Omit<
     SupportOptions &
     BlockFilesOptions &
     HomeLinksOptions &
-    HistoriesOptions,
+    HistoriesOptions &
+    ImportsOptions,
   | 'copies'
   | 'live'
   | 'inventory'

@@ -1,9 +1,11 @@
-/** Tests that the rollback of a single service runs no migration again, however it comes about. */
+/** Tests that no rollback of a single service, and no automatic change, runs a migration again. */
 import { describe, expect, test } from 'vitest'
 import { MINUTE_MS } from '../../../lib/clock.ts'
-import { emptyServiceDependency } from '../../../proto/gen/specs.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { emptyStackDeploy } from '../../../proto/gen/control.ts'
+import { emptyFileReference, emptyServiceDependency } from '../../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
-import { VolumeSwarm, type Wanted } from '../../../test/volume-swarm.ts'
+import { specOf, VolumeSwarm, type Wanted } from '../../../test/volume-swarm.ts'
 
 const ONCE: Wanted = { mounts: [], task: { restart: { condition: 'none' } } }
 
@@ -68,4 +70,71 @@ test('a one-time service does not run again when its node is drained and removed
   swarm.pass(MINUTE_MS)
 
   expect(swarm.running('migrate')).toEqual([])
+})
+
+test('a one-time service with new constraints does not run again when its node is removed', () => {
+  const swarm = open(ONCE)
+  const nodeId = swarm.tasks('migrate')[0]?.nodeId ?? ''
+  const placement = { constraints: ['node.hostname!=other'] }
+  swarm.update('migrate', { ...ONCE, image: 'v1', task: { ...ONCE.task, placement } })
+  swarm.pass(MINUTE_MS)
+
+  swarm.turn(nodeId, 'down')
+  swarm.removeNode(nodeId)
+  swarm.changeLeader()
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.running('migrate')).toEqual([])
+})
+
+describe('a new version of a secret', () => {
+  function using(id: string, forceUpdate = 0): Wanted {
+    const container = {
+      image: 'v1',
+      secrets: [{ ...emptyFileReference, id, name: 'pw', target: 'pw' }],
+    }
+    const annotations = { name: 'migrate', labels: new Map([[STACK_LABEL, 'shop']]) }
+    return { ...ONCE, task: { ...ONCE.task, container, forceUpdate }, spec: { annotations } }
+  }
+
+  function deploy(swarm: VolumeSwarm, id: string): void {
+    const services = [specOf('migrate', using(id))]
+    swarm.send({
+      kind: 'stackDeploy',
+      stackDeploy: { ...emptyStackDeploy, name: 'shop', services },
+    })
+    swarm.pass(MINUTE_MS)
+  }
+
+  function rotateAfter(state: 'complete' | 'failed'): [VolumeSwarm, string] {
+    const swarm = new VolumeSwarm()
+    deploy(swarm, 'pw')
+    const { meta, spec: old } = end(swarm, state).view.secrets.get('pw') ?? {}
+    const spec = old && { ...old, data: Uint8Array.of(7) }
+    const secretUpdate = { id: 'pw', version: meta?.version ?? 0, spec, replaceData: true }
+    const { id = '' } = swarm.send({ kind: 'secretUpdate', secretUpdate })
+    swarm.pass(MINUTE_MS)
+    return [swarm, id]
+  }
+
+  test.each([
+    ['complete', 0],
+    ['failed', 1],
+  ] as const)('reruns no service that is %s, and its file then starts %i tasks', (state, count) => {
+    const [swarm, id] = rotateAfter(state)
+    expect(swarm.running('migrate')).toEqual([])
+
+    deploy(swarm, id)
+
+    expect(swarm.running('migrate')).toHaveLength(count)
+  })
+
+  test('is used by the next run', () => {
+    const [swarm, id] = rotateAfter('complete')
+
+    swarm.update('migrate', using('pw', 1))
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.running('migrate')[0]?.spec?.container?.secrets).toMatchObject([{ id }])
+  })
 })

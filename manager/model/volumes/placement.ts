@@ -198,6 +198,10 @@ function findWait(view: View, volume: SwarmVolume): Wait | undefined {
   if (doubt !== undefined) return toWait(`${doubt.message}: ${doubt.advice}`)
   if (volume.isRestoreDue)
     return toWait(`volume ${name} waits for its data${volume.hindrance && `; ${volume.hindrance}`}`)
+  if (needsRestore && volume.imported?.taskId)
+    return toWait(
+      `${describeBequest(view, volume)}, or begin without them with 'tsswarm volume adopt ${name} NODE --empty'`,
+    )
   if (needsRestore)
     return toWait(
       `the ${nameFailedFilling(volume)} of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`,
@@ -337,6 +341,17 @@ function isMountedWithPlugin(view: View, name: string): boolean {
       ({ source, volumeOptions }) => source === name && driverOf(volumeOptions) !== 'local',
     ),
   )
+}
+
+/** Says why a volume still lacks the files of an anonymous one (`manager/volumes/anonymous/bequests.ts`). */
+function describeBequest(view: View, { name, imported, outcomes }: SwarmVolume): string {
+  const { taskId = '', folder } = imported ?? {}
+  const nodeId = view.tasks.get(taskId)?.nodeId ?? ''
+  const error = outcomes.at(-1)?.error
+  const wait = `volume ${name} waits for the files of task ${taskId} in ${folder}`
+  if (view.nodes.get(nodeId) === undefined) return `${wait}, which are gone: import other files`
+  if (!isNodeUp(view, nodeId)) return `${wait}: start ${nameOfNodeId(view, nodeId)}`
+  return error ? `${wait}, whose copy has failed (${error}): repair that` : `${wait}: let it end`
 }
 
 /** Returns what was to create a volume that has `needsRestore`. */

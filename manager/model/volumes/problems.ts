@@ -221,6 +221,8 @@ function describeSetBack(view: View, volume: SwarmVolume): VolumeProblem {
 const checkRestore: Check = (_view, volume) => {
   const { name, needsRestore, isRestoreDue, operation, outcomes } = volume
   if (!needsRestore || isRestoreDue || operation !== undefined) return []
+  // The task that waits for the files of its predecessor says why.
+  if (volume.imported?.taskId) return []
   return [
     stoppage(
       `the ${nameFailedFilling(volume)} of volume ${name} failed: ${outcomes.at(-1)?.error}`,

@@ -6,6 +6,7 @@ export const IMPORT: Kind = {
   findJob: ({ phase }) => (phase === 'preparing' ? 'import' : undefined),
   succeed: (moment, ended, operation) => {
     const filled = withOtherData(moment, ended, operation, getWantedForm(operation))
+    if (operation.files?.taskId) return filled
     // The stack's files go on naming the folder, whatever fills the volume later.
     return filled.imported?.replacesFolder ? filled : { ...filled, imported: operation.files }
   },

@@ -306,7 +306,12 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
         !(isUpdating(service) && task.madeByUpdate),
     )
     const attempts = Math.max(0, ...dead.map((task) => task.spec?.restart?.maxAttempts ?? 0))
-    const most = Math.max(limit, attempts === 0 ? 0 : attempts + 1, tasks.some(isWanted) ? 0 : 1)
+    // Until a successor runs, a task stays for the files of its anonymous volume.
+    const hasFiles = (task: Task): boolean =>
+      task.spec?.container?.mounts.some(({ type, source }) => type === 'volume' && !source) === true
+    const awaitsHeir = dead.some(hasFiles) && !tasks.some((task) => stateOf(task) === 'running')
+    const least = Number(!tasks.some(isWanted)) + Number(awaitsHeir)
+    const most = Math.max(limit, attempts === 0 ? 0 : attempts + 1, least)
     if (dead.length > most)
       return `L5: slot ${slot} of service ${service.id} keeps ${dead.length} dead tasks, ${most} are allowed`
   }
