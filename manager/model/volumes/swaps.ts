@@ -9,6 +9,7 @@ import type { Mount, ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { nameOf, nameOfSpec } from '../../../proto/object-name.ts'
 import type { Loss } from '../../../rules/data/accepted-losses.ts'
+import { cleanMountPath } from '../../../rules/data/image-volumes.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import { type Change, changedId } from '../../store/change.ts'
 import { viewAfter } from '../../store/draft.ts'
@@ -104,7 +105,10 @@ export function isOfFailure(view: View, { left }: Swap): boolean {
   for (const { number, spec: stored, result } of service.history.slice(1)) {
     const spec = number === service.previousSpecVersion ? service.previousSpec : stored
     const isMounted = mountsOf(spec).some(
-      (each) => each.source === source && each.volumeSubpath === part && each.target === target,
+      (each) =>
+        each.source === source &&
+        each.volumeSubpath === part &&
+        cleanMountPath(each.target) === target,
     )
     if (spec !== undefined && !isMounted) break
     if (result === 'succeeded') return false
@@ -160,7 +164,9 @@ function compare({ before, after }: Views, services: Pair): readonly Swap[] {
     const isGained = (use: Use): boolean => use.isWritable && !formerNames?.has(use.name)
     const next = successor ?? (service && isLeft ? uses.find(isGained) : undefined)
     if (next === undefined) {
-      const bind = mountsOf(service?.spec).find((it) => it.target === target && it.type === 'bind')
+      const bind = mountsOf(service?.spec).find(
+        (it) => cleanMountPath(it.target) === target && it.type === 'bind',
+      )
       if (bind !== undefined && wasMounted(before, old.service, bind.source)) {
         const text = `${nameOf(service)} would swap volume ${name} for the folder ${bind.source}, ${OUTDATED} folder`
         return [newSwap(name, text, old)]
@@ -280,7 +286,12 @@ function listUses(services: readonly Service[]): readonly Use[] {
     listServiceMounts(service).flatMap((mount) =>
       mountsOf(service.spec)
         .filter(({ type, source }) => type === 'volume' && source === mount.source)
-        .map(({ target, volumeSubpath: part }) => ({ ...mount, service, target, part })),
+        .map(({ target, volumeSubpath: part }) => ({
+          ...mount,
+          service,
+          target: cleanMountPath(target),
+          part,
+        })),
     ),
   )
 }
