@@ -48,6 +48,17 @@ describe.each([
   })
 })
 
+test('a one-time service that the next update has interrupted is not taken for a server', () => {
+  const swarm = open(ONCE)
+  swarm.update('migrate', { ...ONCE, image: 'v2' })
+  swarm.pass(1_000)
+  swarm.update('migrate', { ...ONCE, image: 'v3' })
+  end(swarm, 'complete')
+
+  expect(swarm.service('migrate').updateStatus?.state).toBe('completed')
+  expect(() => swarm.update('migrate', 'rollback')).toThrow('would run service migrate again')
+})
+
 test('a one-time service does not restart with the rollback of its dependency', () => {
   const dependencies = [{ ...emptyServiceDependency, service: 'db', restart: true }]
   const swarm = open({ ...ONCE, spec: { dependencies } })

@@ -2,6 +2,7 @@
  * Recognises a one-time service, such as a migration with `restart: "no"`. It is no job, but its
  * program ends by itself. Any change of its tasks runs it, so a rollback leaves its spec as it is.
  */
+import { SECOND_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
@@ -14,6 +15,9 @@ import { isSameSpec } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 
+/** A task that was stopped sooner has not shown that it is a server. */
+const SERVES_MS = 30 * SECOND_MS
+
 /**
  * Returns whether the service's program ends by itself. Its own `tasks` decide. If they do not tell, a
  * service without restarts and without visitors counts, because a second run could not be undone.
@@ -25,7 +29,8 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   const own = tasks.filter((task) => isSameProgram(task, service))
   if (own.some(isComplete)) return true
   // A stopped server may exit with 0 too, but it gets the state `shutdown`.
-  const serves = (task: Task): boolean => task.runningClusterMs > 0 && getState(task) !== 'failed'
+  const serves = (task: Task): boolean =>
+    task.runningClusterMs > 0 && getState(task) !== 'failed' && !wasInterrupted(task)
   if (own.some(serves) || isRouted(spec?.annotations?.labels) || spec?.endpoint?.ports[0])
     return false
   return condition === 'none' || tasks.some(isComplete)
@@ -33,7 +38,7 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
 
 /** Returns whether the task has ended as it should: with 0, in a slot whose last task ended by itself too. */
 export function hasDoneItsWork(task: Task, slot: readonly Task[]): boolean {
-  const before = slot.find(({ id }) => id === task.replaces)
+  const before = findPredecessor(task, slot)
   const hadEnded =
     before !== undefined && ['complete', 'failed', 'rejected'].includes(getState(before))
   return hadEnded && isComplete(task) && (task.spec?.restart?.condition ?? 'any') !== 'any'
@@ -68,6 +73,17 @@ export function resume({ sparedTask, spec: present }: Service, spec: ServiceSpec
   const task = { ...spec.task, disconnect: spec.task.disconnect ?? sparedTask.disconnect }
   if (isSameSpec(withFormerKept(restored, { ...spec, task }), restored)) return present ?? spec
   return { ...spec, task: { ...spec.task, forceUpdate: forceUpdate + 1 } }
+}
+
+function findPredecessor({ replaces }: Task, slot: readonly Task[]): Task | undefined {
+  const before = slot.find(({ id }) => id === replaces)
+  return before && wasInterrupted(before) ? findPredecessor(before, slot) : before
+}
+
+function wasInterrupted(task: Task): boolean {
+  const { runningClusterMs, endedClusterMs } = task
+  const ranMs = runningClusterMs && endedClusterMs - runningClusterMs
+  return getState(task) === 'shutdown' && ranMs < SERVES_MS
 }
 
 function isComplete(task: Task): boolean {
