@@ -252,6 +252,24 @@ describe('new tasks', () => {
     expect([swarm.read(point?.id), swarm.data.get('data')]).toEqual(['v1', 'v2'])
   })
 
+  test('get a new id for all volumes if the home fails while it saves, and may have the first try', () => {
+    const swarm = newSpreadSwarm()
+    swarm.slow.add('save on n1')
+    swarm.deploy('v2', TWO)
+    swarm.pass(SECOND_MS)
+    const firstId = swarm.state().round?.point?.id
+
+    swarm.turn('n1', 'down')
+    swarm.mend(MINUTE_MS)
+
+    const { deployedPointId: id } = swarm.state('files')
+    expect([firstId, swarm.state().deployedPointId]).toEqual([expect.not.stringMatching(id), id])
+    for (const name of ['data', 'files']) {
+      expect(swarm.state(name).points.find((each) => each.id === id)?.isApart).toBe(false)
+      expect([swarm.read(id, name), swarm.data.get(name)]).toEqual(['v1', 'v2'])
+    }
+  })
+
   test('do not take an earlier backup that is still under way for theirs', () => {
     const swarm = new CheckpointSwarm({ checkpoints: true }).protect()
     swarm.held.add('backup')

@@ -135,7 +135,7 @@ export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
   })
   const isWished = advanced.some((volume) => stateOf(volume).wish !== undefined)
   return isWished
-    ? joinStandIns(moment, beginForWish(moment, advanced))
+    ? joinStandIns(moment, beginForWish(moment, renewSpentId(moment, advanced)))
     : beginIfDue(moment, advanced)
 }
 
@@ -175,7 +175,8 @@ function end(volume: SwarmVolume, error: string = stateOf(volume).error): SwarmV
 /** Ends a round without its point. With `triesAgain`, the next way is another checkpoint. */
 function fail(moment: Moment, volume: SwarmVolume, error: string, triesAgain = false): SwarmVolume {
   const { round, wish } = stateOf(volume)
-  const ended = withState(volume, { round: undefined, error })
+  const spent = round?.step === 'save' && { spentId: round.point?.id ?? '' }
+  const ended = withState(volume, { round: undefined, error, ...spent })
   if (!round?.isAwaited || round.point === undefined) return ended
   const { isRequired, failure, step, point } = round
   const { cause, asOfWallMs: wallMs, id: pointId } = point
@@ -291,6 +292,28 @@ function isResuming({ view, now }: Moment, volume: SwarmVolume, outcome: VolumeO
       tasks.some(({ desiredState }) => isWanted(desiredState)) &&
       !tasks.some((task) => getState(task) === 'running'),
   )
+}
+
+/**
+ * One id must not name two checkpoints of a volume. So if a home may have saved the first try, the
+ * whole set tries again under a new id. All of its new tasks are still waiting.
+ */
+function renewSpentId({ view, now, wallMs, random }: Moment, volumes: Volumes): Volumes {
+  const [spent] = volumes.flatMap((volume) => {
+    const { wish, spentId } = stateOf(volume)
+    const isSpent = spentId !== '' && wish?.pointId === spentId
+    return isSpent && getWay(view, volume) === 'checkpoint' ? wish : []
+  })
+  if (spent === undefined) return volumes
+  const pointId = newCheckpointId(wallMs, random)
+  return volumes.map((stored) => {
+    const { wish, round, deployedPointId } = stateOf(stored)
+    const volume =
+      deployedPointId === spent.pointId ? withState(stored, { deployedPointId: pointId }) : stored
+    if (wish?.pointId !== spent.pointId && !hasBegun(volume, spent.pointId)) return volume
+    const isRequired = round?.isAwaited === true && round.isRequired
+    return withWish(volume, spent.cause, { now, wallMs: spent.asOfWallMs }, { pointId, isRequired })
+  })
 }
 
 function beginForWish(moment: Moment, volumes: Volumes): Volumes {
