@@ -40,7 +40,7 @@ export class Points implements CheckpointWatcher {
   readonly #expendable = new Set<Point | undefined>()
   readonly #shared = new Map<string, Point>()
   readonly #asked: Asked[] = []
-  readonly #tasks = new Map<string, Task>()
+  readonly #tasks = new Map<string, Task & { readonly atMs: number }>()
   /** The changes that have given a service other tasks. */
   readonly #updates: { serviceId: string; specVersion: number; atMs: number }[] = []
 
@@ -71,7 +71,7 @@ export class Points implements CheckpointWatcher {
   }
 
   starts(task: Task, { name, history }: Copy): void {
-    this.#tasks.set(task.id, task)
+    this.#tasks.getOrInsert(task.id, { ...task, atMs: this.#swarm.schedule.nowMs })
     if (history?.pending) this.#swarm.violation(`CO12: a task starts on a half-written ${name}`)
   }
 
@@ -157,18 +157,27 @@ export class Points implements CheckpointWatcher {
     const wrong = (what: string): void => swarm.violation(`CO10: checkpoint ${id} ${what}`)
     if (swarm.listTimes(wallMs).every((ms) => point.heldMs < ms - 1)) wrong('is older than it says')
     const task = this.#tasks.get(point.history?.taskId ?? '')
-    const isTooNew = this.#updates.some(
-      (each) =>
-        each.serviceId === task?.serviceId &&
-        each.specVersion <= task.specVersion &&
-        swarm.listTimes(asOfWallMs).every((ms) => each.atMs >= ms),
-    )
-    if (isTooNew) wrong('has writes of a later deployment')
+    if (task && swarm.listTimes(asOfWallMs).every((ms) => this.#isDeployedSince(task, ms)))
+      wrong('has writes of a later deployment')
     if (isApart) return
     const twin = this.#shared.get(id) ?? point
     this.#shared.set(id, point)
     if (Math.max(twin.heldMs, point.heldMs) > Math.min(twin.releasedMs, point.releasedMs))
       wrong('is not from one instant')
+  }
+
+  /** A deployment that goes back to the program that is still running brings no new code. */
+  #isDeployedSince({ serviceId, specVersion, spec }: Task, ms: number): boolean {
+    const running = [...this.#tasks.values()].findLast(
+      (each) => each.serviceId === serviceId && each.atMs < ms,
+    )
+    return (
+      !isEqual(running?.spec?.container, spec?.container) &&
+      this.#updates.some(
+        (each) =>
+          each.serviceId === serviceId && each.specVersion <= specVersion && each.atMs >= ms,
+      )
+    )
   }
 
   #checkThinned(volume: SwarmVolume, { id }: Checkpoint): void {

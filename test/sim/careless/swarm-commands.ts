@@ -2,6 +2,7 @@
 
 import { refusal } from '../../../lib/errors.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
+import { getClusterEpoch } from '../../../manager/model/volumes/mirror-link.ts'
 import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'
 import { listRestoreChanges } from '../../../manager/restore/restored-state.ts'
 import { restoreStore } from '../../../manager/snapshot-job.ts'
@@ -128,6 +129,9 @@ export function restoreOn(operator: Operator, host: Host, isNamed: (host: Host) 
   const id = old.self?.id ?? `${host.name}r${swarm.schedule.nowMs}`
   const changes = listRestoreChanges(view, { ...fresh, id }, old, wallMs)
   store.apply(view.index + 1, newEntry(changes, { timeMs: view.timeMs, wallMs }))
+  // The epoch comes from the clock. All nodes refuse a lower one, so nothing more would happen.
+  if (getClusterEpoch(store.view()) < getClusterEpoch(operator.view))
+    throw refusal('its clock is behind the last restore')
   operator.note(`--restore of index ${file.index} on ${host.name} with survivors ${ids}`)
   swarm.count('swarm restores')
   endGroup(operator, host)
