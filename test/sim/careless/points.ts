@@ -184,7 +184,13 @@ export class Points implements CheckpointWatcher {
     const { isForgotten, nodeId, settings, name } = volume
     const point = this.#find(volume, id)
     const isOff = isForgotten || nodeId === '' || settings?.checkpoints === false
-    const newer = [...this.#saved.values()].filter((each) => each.name === name && each.id > id)
+    const standIns = this.#swarm.backups.filter((backup) =>
+      volume.checkpoints?.points.some(({ backupId }) => backupId === backup.id),
+    )
+    const newer = [
+      ...[...this.#saved.values()].flatMap((each) => (each.name === name ? each.heldMs : [])),
+      ...standIns.map(({ atMs }) => atMs),
+    ].filter((ms) => ms > (point?.heldMs ?? 0))
     if (point && !isOff && newer.length < KEPT_MIN && !this.#expendable.has(point))
       this.#swarm.violation(`CO10: checkpoint ${id} of ${name} is given up too early`)
     this.#expendable.add(point)
