@@ -109,6 +109,22 @@ describe('a deployment without a point', () => {
     expect(swarm.starts.filter((each) => each.includes('v2'))).toEqual(['web v2 on v1'])
   })
 
+  test('does not start while the home is removed, and its mirror has yet to take over', () => {
+    const swarm = open()
+    swarm.held.add('promote')
+    swarm.turn('n1', 'down')
+    swarm.accepting('data')
+    swarm.removeNode('n1')
+    swarm.accepting()
+
+    swarm.deploy('v2')
+    swarm.pass(20 * SECOND_MS)
+    swarm.mend(MINUTE_MS)
+
+    const point = swarm.state().points.find(({ cause }) => cause === 'deployment')
+    expect([swarm.read(point?.id), swarm.data.get('data')]).toEqual(['v1', 'v2'])
+  })
+
   test('is not held up by a volume that no service uses any more', () => {
     const swarm = spoil(open({ db: {}, web: { mounts: [] } }))
 

@@ -21,9 +21,11 @@ export function precedesTasks(cause: CheckpointCause): boolean {
 
 /** Returns whether the volume has data that new tasks could change. */
 export function isAtStake(view: View, volume: SwarmVolume): boolean {
-  const { users, otherServiceIds, nodeId, claim, lastEpoch } = volume
+  const { users, otherServiceIds, nodeId, claim, lastEpoch, standbys, copies } = volume
   const isNew = claim !== undefined && lastEpoch <= 1
-  return users.length + otherServiceIds.length > 0 && view.nodes.get(nodeId) !== undefined && !isNew
+  // Another copy can take the place of a home that was removed.
+  const isHeld = [{ nodeId }, ...standbys, ...copies].some((each) => view.nodes.get(each.nodeId))
+  return users.length + otherServiceIds.length > 0 && isHeld && !isNew
 }
 
 /** Notes that no way to a point is left. Only a point that was not required lets the tasks start. */
