@@ -9,11 +9,14 @@ import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { CheckpointSwarm, type Services, type Step } from '../../test/checkpoint-swarm.ts'
 import { getDeployedWallMs } from '../model/checkpoints/revisions.ts'
+import { withState } from '../model/checkpoints/sets.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { sortOldNodes } from '../restore/old-nodes.ts'
 import { listRestoreChanges } from '../restore/restored-state.ts'
 
+/** New tasks wait this long for the mirror's copy of their checkpoint. */
+const SAVE_MS = 15 * SECOND_MS
 const TWO: Services = { db: {}, files: { mounts: ['files'] } }
 const WEB: Services = { db: { image: 'v1' }, web: { mounts: [] } }
 
@@ -94,6 +97,20 @@ describe('regular checkpoints', () => {
 
     const points = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
     expect(points).toMatchObject([{ isApart: false }, { id: points[0]?.id, isApart: true }])
+  })
+
+  test('name the new revision if they begin as the wait of a deployment ends', () => {
+    const swarm = newSwarm()
+    swarm.slow.add('fetch')
+    swarm.deploy('v2')
+    const nextMs = defined(swarm.state().round, 'the round').stepMs + SAVE_MS
+    const object = withState(swarm.volume(), { nextMs })
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+
+    swarm.pass(20 * SECOND_MS)
+
+    const point = swarm.state().points.at(-1)
+    expect([point?.cause, point?.origin?.revision]).toEqual(['period', 2])
   })
 
   test('become a warning if they fail for long', () => {

@@ -128,15 +128,24 @@ export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
     const { round } = stateOf(volume)
     if (!round?.isStepDone || lagging.has(round.point?.id) || !round.point) return volume
     if (round.step === 'hold') return withStep(volume, round, 'save', moment.now)
-    const { wallMs } = moment
-    const asOfWallMs = round.isAwaited ? round.point.asOfWallMs : wallMs
-    const point = { ...round.point, wallMs, asOfWallMs }
+    const point = withInstant(moment, round, round.point)
     return withStep(volume, { ...round, point }, 'hold', moment.now)
   })
   const isWished = advanced.some((volume) => stateOf(volume).wish !== undefined)
   return isWished
     ? joinStandIns(moment, beginForWish(moment, renewSpentId(moment, advanced)))
     : beginIfDue(moment, advanced)
+}
+
+/** No task waits for a regular checkpoint, so other code may have started since its round began. */
+function withInstant(
+  { view, wallMs }: Moment,
+  { isAwaited, setKey }: CheckpointRound,
+  point: Checkpoint,
+): Checkpoint {
+  if (isAwaited) return { ...point, wallMs }
+  const origin = getOrigin(view, setKey, point.origin?.volumeIds ?? [])
+  return { ...point, wallMs, asOfWallMs: wallMs, origin }
 }
 
 /** Takes in the result of the home's job for the round's step. */
