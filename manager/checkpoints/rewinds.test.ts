@@ -9,6 +9,7 @@ import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeOrder } from '../../proto/gen/volumes.ts'
 import { node } from '../../test/build.ts'
 import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
+import type { Wanted } from '../../test/volume-swarm.ts'
 import { getOutlook } from '../model/volumes/outlook.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
@@ -212,6 +213,20 @@ describe('a rewind that has not begun to write', () => {
     const { undoId } = swarm.state().outcomes[0] ?? {}
     const first = swarm.answered.find((each) => each.checkpoint?.step === 'prepare')?.checkpoint
     expect(first?.pinnedIds).toContain(undoId)
+  })
+
+  test('does not run a migration again that it has stopped, if it is cancelled', () => {
+    const migrate: Wanted = { mounts: [], task: { restart: { condition: 'none' } } }
+    const swarm = newSwarm()
+    swarm.deploy('v3', { ...SHOP, migrate })
+    swarm.pass(SECOND_MS)
+    expect(swarm.running('shop_migrate')).toHaveLength(1)
+    rewindUntil(swarm, 'saving')
+
+    cancel(swarm)
+    swarm.mend(MINUTE_MS)
+
+    expect([swarm.running('shop_migrate').length, swarm.running('shop_db').length]).toEqual([0, 1])
   })
 
   test('keeps no later deployment waiting once it is cancelled', () => {

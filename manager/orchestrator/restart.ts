@@ -23,6 +23,7 @@ import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { waitsForData } from '../model/checkpoints/sets.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
+import { isRunningOnce } from '../model/history/one-time.ts'
 import { isGlobal } from '../model/mode.ts'
 import { listGivingWay, mustGiveWay } from '../model/mounts/hook-turns.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
@@ -334,19 +335,21 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
  * Returns whether the task's replica is moving to another node. The task is then replaced
  * regardless of the restart policy. A replica is moving in five cases:
  * - The task's node is drained.
- * - The task follows its volume. A job that has begun runs again only if its policy allows that.
+ * - The task follows its volume. A job or a one-time service that has begun runs again only if its
+ *   policy allows that.
  * - `enforcer.ts` evicted the task from its node, and the service limits its unavailable replicas.
  * - The task of a scheduled job has lost its node before it was told to start.
  * - The replica has a second task, and that task is being moved off its node.
  */
 function isBeingMoved(
-  { view }: Round,
+  { view, now }: Round,
   { service, tasks }: SlotView,
   { task, loss }: Lost,
 ): boolean {
   if (task.scheduled && isHeld(task) && loss !== 'ended') return true
   const isBegunJob = isJobTask(task) && compareTaskState(getState(task), 'starting') >= 0
-  if ((loss === 'volume' && !isBegunJob) || (loss === 'drained' && isMovable(service))) return true
+  if (loss === 'volume' && !isBegunJob && !isRunningOnce(view, task, now)) return true
+  if (loss === 'drained' && isMovable(service)) return true
   if (wasEnforced(task) && service.spec?.disruptionBudget !== undefined) return true
   return tasks.some((other) => other !== task && isLeaving(view, service, other))
 }

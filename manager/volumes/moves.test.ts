@@ -58,6 +58,7 @@ describe('a move', () => {
     ['a fence', { disconnect: { stopAfterMs: 10_000 } }],
   ])('starts a task with %s at once', (_name, task) => {
     const swarm = withDatabase({ task })
+    swarm.pass(MINUTE_MS)
     const { now } = swarm
 
     swarm.move('n2')

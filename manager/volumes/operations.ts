@@ -28,6 +28,7 @@ import { awaitsPairing } from '../model/backups/pairing.ts'
 import { isBetweenJobs } from '../model/backups/sets.ts'
 import { describeDifference, hasDifference } from '../model/damage/difference.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
+import { isRunningOnce } from '../model/history/one-time.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
@@ -226,6 +227,7 @@ function findReasonToWait(round: Round, member: Member): string | undefined {
     const name = service.spec?.annotations?.name
     if (isJobTask(task) && task.desiredState === 'running' && isHolding(task))
       return `the job ${name} must end first`
+    if (isRunningOnce(view, task, now)) return `the one-time service ${name} must end first`
     if (
       isServing(view, task) &&
       countDisruptionsLeft(round, service) <= countLeaving(view, service)

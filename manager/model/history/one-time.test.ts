@@ -1,5 +1,6 @@
 /** Tests that no rollback of a single service, and no automatic change, runs a migration again. */
 import { describe, expect, test } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { emptyStackDeploy } from '../../../proto/gen/control.ts'
@@ -57,6 +58,21 @@ test('a one-time service that the next update has interrupted is not taken for a
 
   expect(swarm.service('migrate').updateStatus?.state).toBe('completed')
   expect(() => swarm.update('migrate', 'rollback')).toThrow('would run service migrate again')
+})
+
+test('the move of a volume waits for a one-time service, however long its run takes', () => {
+  const wanted = { ...ONCE, mounts: ['data'] }
+  const swarm = open(wanted)
+  swarm.update('migrate', { ...wanted, image: 'v2' })
+  swarm.pass(MINUTE_MS)
+  const { id, nodeId } = defined(swarm.running('migrate')[0], 'the task')
+
+  swarm.move(nodeId === 'n1' ? 'n2' : 'n1')
+  swarm.pass(MINUTE_MS)
+  expect(swarm.running('migrate').map((each) => each.id)).toEqual([id])
+  end(swarm, 'complete')
+
+  expect([swarm.volume().nodeId === nodeId, swarm.tasks('migrate').length]).toEqual([false, 2])
 })
 
 test('a one-time service does not restart with the rollback of its dependency', () => {

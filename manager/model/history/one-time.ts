@@ -30,10 +30,24 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   if (own.some(isComplete)) return true
   // A stopped server may exit with 0 too, but it gets the state `shutdown`.
   const serves = (task: Task): boolean =>
-    task.runningClusterMs > 0 && getState(task) !== 'failed' && !wasInterrupted(task)
+    task.runningClusterMs > 0 &&
+    getState(task) !== 'failed' &&
+    !wasInterrupted(task) &&
+    findPredecessor(task, tasks)?.status?.state !== 'complete'
   if (own.some(serves) || isRouted(spec?.annotations?.labels) || spec?.endpoint?.ports[0])
     return false
   return condition === 'none' || tasks.some(isComplete)
+}
+
+/** Returns whether this task may be in the middle of the run of a one-time service. */
+export function isRunningOnce(view: View, task: Task, now: number): boolean {
+  const service = view.services.get(task.serviceId)
+  const state = getState(task)
+  const mayRun = task.desiredState === 'running' && ['ready', 'starting', 'running'].includes(state)
+  if (service === undefined || !mayRun) return false
+  const isYoung = now < task.runningClusterMs + SERVES_MS
+  const tasks = [...view.tasks.by('service', service.id)]
+  return isOneTime(service, isYoung ? tasks.filter(({ id }) => id !== task.id) : tasks)
 }
 
 /** Returns whether the task has ended as it should: with 0, in a slot whose last task ended by itself too. */
