@@ -96,7 +96,17 @@ export function issueJobs(moment: Moment, volume: SwarmVolume): SwarmVolume {
       return [running ?? { ...emptyCheckpointJob, ...first, id: newId(random), dropIds }]
     },
   )
-  return jobs.length + present.length === 0 ? volume : withState(volume, { jobs })
+  if (jobs.length + present.length === 0) return volume
+  const cut = present.filter((job) => !jobs.includes(job))
+  const points = stateOf(volume).points.map((point) => withoutDeleters(point, cut))
+  return withState(volume, { jobs, points })
+}
+
+/** A job that gives way to another one may have deleted its checkpoints. The node's next list tells. */
+function withoutDeleters(point: Checkpoint, cut: readonly CheckpointJob[]): Checkpoint {
+  const ids = cut.flatMap(({ nodeId, dropIds }) => (dropIds.includes(point.id) ? nodeId : []))
+  if (ids.length === 0 || point.isDropped) return point
+  return { ...point, nodeIds: point.nodeIds.filter((id) => !ids.includes(id)) }
 }
 
 function isFor(job: CheckpointJob, wish: Wish): boolean {

@@ -14,6 +14,7 @@ import { listRevisions } from '../model/stacks.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { sortOldNodes } from '../restore/old-nodes.ts'
 import { listRestoreChanges } from '../restore/restored-state.ts'
+import { withWish } from './rounds.ts'
 
 /** New tasks wait this long for the mirror's copy of their checkpoint. */
 const SAVE_MS = 15 * SECOND_MS
@@ -97,6 +98,26 @@ describe('regular checkpoints', () => {
 
     const points = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
     expect(points).toMatchObject([{ isApart: false }, { id: points[0]?.id, isApart: true }])
+  })
+
+  test('claim none either if the volume has gone there before its round began', () => {
+    const swarm = newSpreadSwarm()
+    const pointId = '0loyw6gg6m76'
+    const wished = ['data', 'files'].map((name) =>
+      withWish(swarm.volume(name), 'deployment', swarm, { pointId }),
+    )
+
+    swarm.remove('shop_files')
+    swarm.write(
+      wished.map((each, at) => {
+        const moved = { ...each, labels: new Map([[STACK_LABEL, 'blog']]), users: [] }
+        return { kind: 'update', table: 'volumes', object: at === 0 ? each : moved }
+      }),
+    )
+    swarm.pass(SECOND_MS)
+
+    const points = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
+    expect(points).toMatchObject(Array(2).fill({ id: pointId, isApart: true }))
   })
 
   test('name the new revision if they begin as the wait of a deployment ends', () => {
@@ -515,6 +536,22 @@ describe('the copies of a checkpoint', () => {
     swarm.mend(MINUTE_MS)
 
     expect(listHolders(swarm, id)).toEqual(['n1', 'n2'])
+  })
+
+  test('do not count on a node whose deletion has given way to another job', () => {
+    const swarm = newSwarm()
+    const id = swarm.state().points[0]?.id ?? ''
+    swarm.slow.add('tidy on n1')
+    swarm.move('n3')
+    swarm.pass(MINUTE_MS)
+    swarm.kept('n1').delete(id)
+    swarm.move('n1')
+
+    swarm.slow.add('prepare')
+    swarm.take()
+    swarm.pass(5 * SECOND_MS)
+
+    expect(swarm.state().points[0]?.nodeIds).toEqual(['n2', 'n3'])
   })
 
   test.each<[string, (swarm: CheckpointSwarm) => void]>([

@@ -355,7 +355,7 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
     const earlier = volumes.filter((each) => each !== stored && hasBegun(each, id))
     const members = [...earlier, ...wished.filter((each) => getMethod(view, each) !== 'none')]
     const { cause, asOfWallMs } = wish
-    const isApart = earlier.length > 0
+    const isApart = earlier.length > 0 || isInOtherSet(view, stored, id)
     const point = { ...newPoint(moment, id, volume, members), cause, asOfWallMs, isApart }
     if (takers.includes(stored))
       return begin(moment, volume, point, takers.length === 1, wish.isRequired)
@@ -364,6 +364,15 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
     const begun = delay ?? backUp(moment, volume, point, wish)
     return typeof begun === 'string' ? withoutPoint(moment, volume, wish, begun) : begun
   })
+}
+
+/** Returns whether a volume with this point has gone to another set since the wish was made. */
+function isInOtherSet(view: View, volume: SwarmVolume, id: string): boolean {
+  return [...view.volumes.list()].some(
+    (each) =>
+      (stateOf(each).wish?.pointId === id || hasBegun(each, id)) &&
+      getSetKey(each) !== getSetKey(volume),
+  )
 }
 
 function getWay(view: View, volume: SwarmVolume): CheckpointMethod {
