@@ -148,9 +148,11 @@ export class Points implements CheckpointWatcher {
     return this.#saved.get(`${volumeId} ${id}`)
   }
 
-  #checkNew(volume: SwarmVolume, { id, cause, wallMs, asOfWallMs, isApart }: Checkpoint): void {
+  #checkNew(volume: SwarmVolume, stored: Checkpoint): void {
+    const { id, cause, wallMs, asOfWallMs, isApart, backupId } = stored
     const swarm = this.#swarm
-    const point = this.#find(volume, id)
+    // Nothing reads the checkpoint whose place a backup has taken.
+    const point = backupId === '' ? this.#find(volume, id) : undefined
     swarm.trace(`${volume.name}: checkpoint ${id} for ${cause}, ${point?.history?.count} writes`)
     swarm.count(point ? `checkpoints for ${cause}` : 'backups in the place of a checkpoint')
     if (point === undefined) return
