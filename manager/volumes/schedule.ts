@@ -134,7 +134,8 @@ export function gatherSet(
     listPartners(view, each, each.operation?.backup).length > 0
   const isBusy = (each: SwarmVolume): boolean => {
     const { operation, settings, checkpoints } = each
-    if (checkpoints?.wish ?? checkpoints?.round) return true
+    // A wish that needs a backup waits for a user's request, which must not wait for it in turn.
+    if (checkpoints?.round || (checkpoints?.wish && !volume.operation)) return true
     if (operation !== undefined) return !isAsked(each)
     const isNew = !volume.operation && settings?.backup && isStarting(moment, each, settings.backup)
     return isNew || awaitsGrowth(view, each) || hasLateCheck(moment, each)

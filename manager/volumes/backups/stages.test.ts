@@ -140,6 +140,19 @@ describe('requests', () => {
     expect(SIX.map((name) => swarm.volume(name).outcomes.at(-1)?.error)).toEqual(SIX.map(() => ''))
   })
 
+  test('do not wait for a deployment whose backup waits for them', () => {
+    const swarm = open()
+    swarm.slow.add('save')
+    swarm.deploy('v2', SHOP)
+    swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
+
+    swarm.slow.clear()
+    swarm.broken.add('save')
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.data.get('data')).toBe('v2')
+  })
+
   test('for six volumes of one stack all succeed, and end in a complete set', () => {
     const swarm = new BackupSwarm()
     swarm.open(Object.fromEntries(SIX.map((name) => [name, { mounts: [name] }])))

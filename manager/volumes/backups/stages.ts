@@ -105,8 +105,10 @@ function withStage(member: Member, stage: BackupStage, now: number): Member {
 
 /** Only the end of `save` shows whether the writes were held for long enough, but the snapshot can be read before. */
 function awaitsHold(view: View, member: Member): boolean {
-  const { round, nextMs } = stateOf(member)
+  const { round, wish, nextMs } = stateOf(member)
   if (round !== undefined) return ['prepare', 'hold', 'save'].includes(round.step)
+  // No round begins until a backup has taken the place of the checkpoint that has failed.
+  if (wish?.failure) return false
   return wantsCheckpoints(view, member) && nextMs > 0 && nextMs <= member.operation.phaseMs
 }
 
