@@ -43,6 +43,8 @@ type Occasion = {
   readonly isNew: boolean
   /** Whether the tasks start even without a point. */
   readonly isRepair: boolean
+  /** Whether tasks are waiting for a point already, so that this one will do. */
+  readonly joinsWait: boolean
 }
 
 /** Docker's client deploys a stack service by service. Such updates count as one deployment. */
@@ -86,8 +88,9 @@ export function withCheckpoints(
     body?.kind !== 'stackDeploy' && isDeploying(volume, context.now)
   const isNew = cause === 'deployment' && !volumes.every(isOfSeries)
   const isRepair = isBackToGood(view, body, context)
+  const occasion = { cause, isNew, isRepair, joinsWait: isAnyWaiting(view, renewed) }
   const wished = [...Map.groupBy(volumes, getSetKey)]
-    .flatMap(([key, set]) => withWishes(view, key, set, { cause, isNew, isRepair }, context))
+    .flatMap(([key, set]) => withWishes(view, key, set, occasion, context))
     .map((object): Change => ({ kind: 'update', table: 'volumes', object }))
   draft.apply(wished)
   const waits = changed
@@ -118,15 +121,14 @@ function withWishes(
   view: View,
   key: string,
   volumes: readonly SwarmVolume[],
-  { cause, isNew, isRepair }: Occasion,
+  { cause, isNew, isRepair, joinsWait }: Occasion,
   context: HandlerContext,
 ): readonly SwarmVolume[] {
   const { now, wallMs, random } = context
   const takers = volumes.filter((volume) => getMethod(view, volume) !== 'none')
   const needsId = cause === 'deployment' && takers.length > 0
-  const id = needsId
-    ? (takers.map(findAwaitedId).find(Boolean) ?? newCheckpointId(wallMs, random))
-    : ''
+  const awaitedId = joinsWait ? takers.map(findAwaitedId).find(Boolean) : undefined
+  const id = needsId ? (awaitedId ?? newCheckpointId(wallMs, random)) : ''
   const formerOrigin = getOrigin(view, key, [])
   const deployed = isNew && { deployedMs: now, deployedWallMs: wallMs, deployedPointId: id }
   return volumes.map((volume) => {
@@ -135,6 +137,15 @@ function withWishes(
     const wished = withWish(noted, cause, context, { pointId: id, isRequired: true })
     return isRepair || context.acceptedLosses?.includes(volume.name) ? withWaiver(wished) : wished
   })
+}
+
+/** Returns whether one of these services, or of their stacks, was waiting for a point before the write. */
+function isAnyWaiting(view: View, services: readonly Service[]): boolean {
+  const stacks = new Set(services.flatMap((each) => findStackName(each) ?? []))
+  return (
+    services.some(({ id }) => awaitsCheckpoint(view.services.get(id))) ||
+    [...stacks].some((stack) => listStackServices(view, stack).some(awaitsCheckpoint))
+  )
 }
 
 /** Nobody could accept a loss for the managers' own rollback, and its target has run on this data. */

@@ -221,6 +221,34 @@ describe('new tasks', () => {
     expect([swarm.starts, listCauses(swarm)]).toEqual([[start], ['deployment', cause]])
   })
 
+  test('wait for a volume that their stack uses, although it belongs to another service', () => {
+    const swarm = new CheckpointSwarm().protect()
+    swarm.create('tool', { image: 'v1' })
+    swarm.open(WEB)
+    expect(swarm.volume().labels.has(STACK_LABEL)).toBe(false)
+    const before = listCauses(swarm)
+    swarm.slow.add('hold')
+
+    swarm.deploy('v2', WEB)
+
+    expect(swarm.starts).toEqual([])
+    swarm.mend(MINUTE_MS)
+    expect(listCauses(swarm)).toEqual([...before, 'deployment'])
+  })
+
+  test('do not take the point of a deployment that was rolled back while it waited', () => {
+    const swarm = newSwarm()
+    swarm.slow.add('fetch')
+    swarm.deploy('v2', WEB)
+    swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop' } })
+    swarm.data.set('data', 'later')
+
+    swarm.deploy('v3')
+    swarm.mend(MINUTE_MS)
+
+    expect(swarm.read(swarm.state().deployedPointId)).toBe('later')
+  })
+
   test('of a service rollback still belong to a rollback after their wait', () => {
     const swarm = newSwarm(WEB)
     swarm.deploy('v2', WEB)

@@ -91,6 +91,11 @@ const TABLES = {
     index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
     index('plugins', ({ spec }) => listVolumePlugins(spec?.task)[0] && 'plugins'),
     index('stack', ({ spec }) => spec?.annotations?.labels.get(STACK_LABEL)?.toLowerCase()),
+    index('stack with volumes', ({ spec }) =>
+      spec?.task?.container?.mounts.some(({ type }) => type === 'volume')
+        ? spec.annotations?.labels.get(STACK_LABEL)
+        : undefined,
+    ),
     index('claim', (service) => listClaimKeys(service)),
     index('former claim', (service) => listFormerKeys(listStoredSpecs(service))),
   ]),

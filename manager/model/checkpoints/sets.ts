@@ -33,10 +33,15 @@ export function listSet(view: View, key: string): readonly SwarmVolume[] {
   return [...view.volumes.by('set', key)].sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** Returns the volumes that a service may change: those of its stack, and of the sets that it mounts. */
+/** Returns the volumes that a service may change: those of its stack, and of the sets that this mounts. */
 export function listReachable(view: View, service: Service): readonly SwarmVolume[] {
-  const mounted = listMounted(view, service).map(({ volume }) => getSetKey(volume))
-  const keys = new Set([findStackName(service) ?? `/${service.id}`, ...mounted])
+  const stack = findStackName(service)
+  const others = stack === undefined ? [] : view.services.by('stack with volumes', stack)
+  const mounted = [service, ...others].flatMap((each) => listMounted(view, each))
+  const keys = new Set([
+    stack ?? `/${service.id}`,
+    ...mounted.map((each) => getSetKey(each.volume)),
+  ])
   return [...keys].flatMap((key) => [...view.volumes.by('set', key)])
 }
 
