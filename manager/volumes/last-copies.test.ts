@@ -61,6 +61,34 @@ describe('an adoption', () => {
     expect(listKept(swarm)).toContain('n2 standby')
   })
 
+  test.each(['n2', 'n3'])('on %s keeps a snapshot from before the last move', (nodeId) => {
+    const swarm = new ListingSwarm()
+    swarm.create('db', { settings: { snapshots: true } })
+    swarm.move('n3')
+    swarm.move('n1')
+    swarm.held.add('copy')
+    swarm.setAvailability('n3', 'pause')
+    swarm.set({ standbys: 1 })
+    swarm.setAvailability('n3', 'active')
+    swarm.list('n2', [swarm.copyOf('standby', 1)])
+    swarm.turn('n1', 'down')
+    expect(swarm.volume().standbys).toMatchObject([{ nodeId: 'n2', snapshot: '' }])
+
+    swarm.adopt(nodeId, 'empty')
+
+    expect(listKept(swarm).filter((each) => each === 'n2 standby')).toHaveLength(1)
+  })
+
+  test('that follows another one keeps a snapshot only once', () => {
+    const swarm = withDatabase({ standbys: 1 })
+    swarm.held.add('promote').add('copy')
+    swarm.adopt('n3', 'empty')
+
+    swarm.adopt('n1', 'empty')
+
+    expect(listKept(swarm).filter((each) => each === 'n2 standby')).toHaveLength(1)
+  })
+
   test('keeps the snapshot of a failed move', () => {
     const swarm = withDatabase({ snapshots: true })
     swarm.held.add('stop').add('tidy')

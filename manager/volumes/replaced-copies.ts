@@ -85,19 +85,21 @@ export function withReplacedData(
  * standbys that still have theirs.
  */
 export function listHolders(view: View, volume: SwarmVolume): readonly Standby[] {
+  const isSettingAside = (id: string): boolean =>
+    volume.copies.some(({ nodeId, snapshot }) => nodeId === id && snapshot !== '')
+  // A move raises the epoch, so a snapshot with an earlier one can still have the replaced data.
   const listsSnapshot = (nodeId: string): boolean =>
     (view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []).some(
       ({ kind, volumeId, epoch }) =>
-        kind === 'standby' && volumeId === volume.id && epoch === volume.epoch,
+        kind === 'standby' &&
+        volumeId === volume.id &&
+        (epoch === volume.epoch || !isSettingAside(nodeId)),
     )
   const holders = new Map(volume.standbys.map((each) => [each.nodeId, each]))
   const targets = volume.copies.filter(({ reason }) => reason === 'unfinished')
   const listing = [...volume.standbys, ...targets].map(({ nodeId }) => nodeId).filter(listsSnapshot)
   const former = volume.untidyNodeIds.filter(
-    (id) =>
-      id !== volume.nodeId &&
-      hasLastSnapshot(view, volume, id) &&
-      !volume.copies.some(({ nodeId, snapshot }) => nodeId === id && snapshot !== ''),
+    (id) => id !== volume.nodeId && hasLastSnapshot(view, volume, id) && !isSettingAside(id),
   )
   for (const nodeId of [...listing, ...former])
     if (!holders.get(nodeId)?.snapshot)
