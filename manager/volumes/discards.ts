@@ -1,9 +1,13 @@
 /** Handles the two requests that delete copies of a volume: `discard` and `forget`. */
 import { refusal } from '../../lib/errors.ts'
 import type { KeptCopy, SwarmVolume, VolumeDiscard } from '../../proto/gen/volumes.ts'
+import { isWanted } from '../../proto/task-state.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import { isDead } from '../model/task.ts'
 import { hasHomeCopy, isDiscarded, isSetBack } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
 export function discardCopies(
@@ -84,6 +88,24 @@ export function forgetVolume(
     forgotten,
     standbys.map((standby) => standby.nodeId),
   )
+}
+
+/**
+ * Throws if a task still mounts the volume, although its service no longer does. Without the home,
+ * that task or its successor could start on an empty folder.
+ */
+export function refuseOlderTasks(view: View, { name }: SwarmVolume): void {
+  const task = [...view.tasks.list()].find(
+    (each) =>
+      isWanted(each.desiredState) &&
+      !isDead(each) &&
+      view.services.get(each.serviceId) !== undefined &&
+      listVolumeMounts(each).some((mount) => mount.isMovable && mount.name === name),
+  )
+  if (task !== undefined)
+    refuse(
+      `a task of service ${task.serviceAnnotations?.name} still mounts volume ${name}: let the update of the service finish, or remove the service first`,
+    )
 }
 
 export function toDiscarded(copy: KeptCopy, now: number): KeptCopy {

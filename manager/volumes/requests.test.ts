@@ -1,7 +1,11 @@
 /** Tests the requests that are refused, and those that adopt, discard and forget copies. */
 import { expect, test } from 'vitest'
 import { HOUR_MS } from '../../lib/clock.ts'
-import { emptyVolumeSettings, type VolumeSettings } from '../../proto/gen/specs.ts'
+import {
+  emptyServiceDependency,
+  emptyVolumeSettings,
+  type VolumeSettings,
+} from '../../proto/gen/specs.ts'
 import type { VolumeChange, VolumeRestore } from '../../proto/gen/volumes.ts'
 import { backupTo, holding, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
 
@@ -107,6 +111,24 @@ test('a move is refused if the tasks do not fit, or a global service writes ther
   expect(() => swarm.move('n3')).toThrow(
     'a service that keeps a copy on each node uses volume data on n3',
   )
+})
+
+test.each<[string, Action]>([
+  ['forgotten', forget(true)],
+  ['removed', { kind: 'remove', remove: { nodeId: 'n1', canWait: false, awaitedId: '' } }],
+])('a volume is not %s while a task with an older spec waits for it', (_, action) => {
+  const swarm = new VolumeSwarm().accepting('data')
+  swarm.create('db')
+  swarm.turn('n1', 'down')
+  swarm.pass(HOUR_MS)
+  const dependencies = [{ ...emptyServiceDependency, service: 'absent' }]
+  swarm.update('db', { mounts: [], spec: { dependencies } })
+  expect([swarm.volume().users, swarm.reasons('db').length]).toEqual([[], 1])
+
+  expect(() => swarm.ask(action)).toThrow('a task of service db still mounts volume data')
+
+  swarm.remove('db')
+  expect(() => swarm.ask(action)).not.toThrow()
 })
 
 test('a volume that is adopted before its first use gets its tasks', () => {

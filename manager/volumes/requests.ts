@@ -68,7 +68,7 @@ import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/vol
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { discardCopies, forgetVolume } from './discards.ts'
+import { discardCopies, forgetVolume, refuseOlderTasks } from './discards.ts'
 import { beginPromotion, findBusy, findUnfenced } from './failover.ts'
 import { beginImport } from './imports.ts'
 import { beginMove, planMove } from './moves.ts'
@@ -139,9 +139,13 @@ function handleAction(
       return cancel(view, getVolume(view, name))
     case 'discard':
       return store(view, [discardCopies(moment, getVolume(view, name), action.discard)])
-    case 'forget':
-      refuseBusy(getVolume(view, name))
-      return store(view, [forgetVolume(moment, getVolume(view, name), action.forget.force)])
+    case 'forget': {
+      const volume = getVolume(view, name)
+      refuseBusy(volume)
+      const forgotten = forgetVolume(moment, volume, action.forget.force)
+      refuseOlderTasks(view, volume)
+      return store(view, [forgotten])
+    }
     case 'remove':
       return remove(moment, getVolume(view, name), action.remove, acceptedLosses.includes(name))
     case undefined:
@@ -164,6 +168,7 @@ function remove(
   refuseBusy(idle)
   // A removal that would be refused anyway gets no backup.
   const removed = removeVolume(moment, idle)
+  refuseOlderTasks(view, volume)
   const waiting = skipsBackup ? undefined : awaitLastBackup(moment, volume, request)
   if (waiting === volume) return { changes: [], reply: { id: operation?.id ?? '' } }
   return store(view, [waiting ?? removed])
