@@ -34,7 +34,13 @@ export class ListingSwarm extends VolumeSwarm {
     const support = this.getNode(nodeId).description?.volumeSupport
     const volumes = copies
       .filter(({ kind }) => kind === 'live')
-      .map(({ name }) => ({ name, hasOptions: false, hasPlugin: false, database: '' }))
+      .map(({ name }) => ({
+        name,
+        hasOptions: false,
+        hasPlugin: false,
+        hasUnclaimedFiles: false,
+        database: '',
+      }))
     this.describe(nodeId, { volumeSupport: support && { ...support, copies, volumes } })
   }
 

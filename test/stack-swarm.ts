@@ -102,7 +102,13 @@ export class StackSwarm {
 }
 
 function newNode(id: string, names: readonly string[]): Node {
-  const volumes = names.map((name) => ({ name, hasOptions: false, hasPlugin: false, database: '' }))
+  const volumes = names.map((name) => ({
+    name,
+    hasOptions: false,
+    hasPlugin: false,
+    hasUnclaimedFiles: false,
+    database: '',
+  }))
   const volumeSupport = {
     rsync: true,
     btrfs: true,

@@ -80,7 +80,13 @@ export function volumeNode(id: string, support: Partial<VolumeSupport> | 'none' 
 /** Returns what a node with these volumes reports. */
 export function holding(...names: readonly string[]): Partial<VolumeSupport> {
   return {
-    volumes: names.map((name) => ({ name, hasOptions: false, hasPlugin: false, database: '' })),
+    volumes: names.map((name) => ({
+      name,
+      hasOptions: false,
+      hasPlugin: false,
+      hasUnclaimedFiles: false,
+      database: '',
+    })),
   }
 }
 

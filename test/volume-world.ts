@@ -51,6 +51,7 @@ export function withVolumeSupport(
         name,
         hasOptions: false,
         hasPlugin: false,
+        hasUnclaimedFiles: false,
         database: '',
       }))
       const volumeSupport = {

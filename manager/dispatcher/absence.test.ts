@@ -220,7 +220,15 @@ test('a node returns with as many copies as fit', () => {
   const live: NodeCopy = { ...emptyNodeCopy, kind: 'live', name: 'db' }
   const kept = Array.from({ length: 5_000 }, () => ({ ...emptyNodeCopy, name: 'x'.repeat(255) }))
   const copies = [{ ...live, name: '../db' }, ...kept, live]
-  const volumes = [{ name: 'db', hasOptions: false, hasPlugin: false, database: 'PostgreSQL' }]
+  const volumes = [
+    {
+      name: 'db',
+      hasOptions: false,
+      hasPlugin: false,
+      hasUnclaimedFiles: false,
+      database: 'PostgreSQL',
+    },
+  ]
   const volumeSupport = { ...emptyVolumeSupport, listsCopies: true, copies, volumes }
   const swarm = new Swarm()
   swarm.register({ volumeSupport, isShuttingDown: true })

@@ -122,7 +122,9 @@ const REPLACEMENT = {
 } as const
 const REPLACED = { outcomes: [REPLACEMENT], copies: [DIVERGED] }
 const SAME_NAME = has({
-  volumes: [{ name: 'data', hasOptions: false, hasPlugin: false, database: '' }],
+  volumes: [
+    { name: 'data', hasOptions: false, hasPlugin: false, hasUnclaimedFiles: false, database: '' },
+  ],
 })
 const MISSING: Part<Task> = { status: { state: 'preparing', error: 'volume data is missing' } }
 

@@ -1,8 +1,8 @@
 /** Tests how a volume whose data exists already gets its home. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import type { Node } from '../../proto/gen/objects.ts'
+import { emptyNodeCopy, emptyNodeVolume, type Node } from '../../proto/gen/objects.ts'
 import { emptySwarmVolume, emptyVolumeOrders } from '../../proto/gen/volumes.ts'
 import { service, storeWith, task } from '../../test/build.ts'
 import { holding, specOf, VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
@@ -62,6 +62,64 @@ test('the copy of the last task is adopted if none runs, even if a helper runs e
   giveHome(swarm)
 
   expect(swarm.volume().nodeId).toBe('n2')
+})
+
+describe('without a task that shows which files are in use', () => {
+  const LIVE = { ...emptyNodeCopy, kind: 'live', name: 'data', volumeId: 'old', epoch: 2 } as const
+  const FOLDERS = {
+    empty: holding('data'),
+    files: { volumes: [{ ...emptyNodeVolume, name: 'data', hasUnclaimedFiles: true }] },
+    forgotten: { ...holding('data'), copies: [LIVE] },
+  }
+  type Folder = keyof typeof FOLDERS
+
+  function withFolders(n1: Folder, n2: Folder): VolumeSwarm {
+    const nodes = [volumeNode('n1', FOLDERS[n1]), volumeNode('n2', FOLDERS[n2]), volumeNode('n3')]
+    return new VolumeSwarm({ nodes })
+  }
+
+  test.each<[Folder, string | undefined]>([
+    ['files', undefined],
+    ['forgotten', undefined],
+    ['forgotten', 'n1'],
+  ])('a user chooses between files and %s, with a constraint for %s', (folder, on) => {
+    const swarm = withFolders('files', folder)
+    swarm.create('db', { ...(on && { on }) })
+    swarm.pass(HOUR_MS)
+    expect(swarm.reasons('db')).toEqual([expect.stringContaining('both have files of volume data')])
+
+    swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
+
+    expect(swarm.answered[0]).toMatchObject({ nodeId: 'n1', claim: { mode: 'existing' } })
+    expect(swarm.where('db')).toEqual(['n1'])
+  })
+
+  test.each<Folder>(['files', 'forgotten'])('an empty folder gives way to %s', (folder) => {
+    const swarm = withFolders('empty', folder)
+
+    swarm.create('db')
+
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+
+  test('a constraint chooses among the files', () => {
+    const swarm = withFolders('files', 'files')
+    swarm.create('db', { on: 'n3' })
+    expect(swarm.reasons('db')).toEqual([expect.stringContaining('both have files')])
+
+    swarm.update('db', { on: 'n2' })
+
+    expect(swarm.where('db')).toEqual(['n2'])
+  })
+
+  test('the files of a global service hold no other service back', () => {
+    const swarm = withFolders('files', 'files')
+    swarm.create('agent', { mode: 'global' })
+
+    swarm.create('reader')
+
+    expect(swarm.where('reader')).toHaveLength(1)
+  })
 })
 
 test('the scheduler gives no home to a volume whose copy is not adopted yet', () => {
@@ -126,7 +184,15 @@ test('a volume loses its home when the node says that it has driver options', ()
 
   swarm.put(
     volumeNode('n2', {
-      volumes: [{ name: 'data', hasOptions: true, hasPlugin: false, database: '' }],
+      volumes: [
+        {
+          name: 'data',
+          hasOptions: true,
+          hasPlugin: false,
+          hasUnclaimedFiles: false,
+          database: '',
+        },
+      ],
     }),
   )
   const orders = swarm.orders('n2')

@@ -429,7 +429,15 @@ describe("Docker's behaviour", () => {
 
   test('stays for a global service, and for a volume that a node has with driver options', () => {
     const shared = volumeNode('n2', {
-      volumes: [{ name: 'data', hasOptions: true, hasPlugin: false, database: '' }],
+      volumes: [
+        {
+          name: 'data',
+          hasOptions: true,
+          hasPlugin: false,
+          hasUnclaimedFiles: false,
+          database: '',
+        },
+      ],
     })
     const swarm = new VolumeSwarm({ nodes: [volumeNode('n1'), shared] })
 
@@ -445,7 +453,9 @@ describe("Docker's behaviour", () => {
 
     swarm.createAll({ web: { mounts: [volumeMount('data', { volumeOptions })] }, tool: {} })
     expect(swarm.reasons('tool')).toEqual(['no usable node has the external volume data'])
-    const volumes = [{ name: 'data', hasOptions: true, hasPlugin: true, database: '' }]
+    const volumes = [
+      { name: 'data', hasOptions: true, hasPlugin: true, hasUnclaimedFiles: false, database: '' },
+    ]
     swarm.put(volumeNode('n2', { volumes }))
 
     expect(swarm.where('tool')).toEqual(['n2'])

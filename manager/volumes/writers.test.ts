@@ -17,7 +17,15 @@ const START_FIRST = { update: { order: 'start-first', parallelism: 1 } } as cons
 function reportDatabase(swarm: VolumeSwarm, nodeId = swarm.volume().nodeId): void {
   swarm.put(
     volumeNode(nodeId, {
-      volumes: [{ name: 'data', hasOptions: false, hasPlugin: false, database: 'PostgreSQL' }],
+      volumes: [
+        {
+          name: 'data',
+          hasOptions: false,
+          hasPlugin: false,
+          hasUnclaimedFiles: false,
+          database: 'PostgreSQL',
+        },
+      ],
     }),
   )
 }
@@ -260,7 +268,13 @@ test.each<[string, Wanted, Wanted]>([
 test('two tasks never share the folder of JetStream, even with start-first', () => {
   const swarm = new VolumeSwarm()
   swarm.create('nats', { spec: START_FIRST })
-  const data = { name: 'data', hasOptions: false, hasPlugin: false, database: 'NATS JetStream' }
+  const data = {
+    name: 'data',
+    hasOptions: false,
+    hasPlugin: false,
+    hasUnclaimedFiles: false,
+    database: 'NATS JetStream',
+  }
   swarm.put(volumeNode(swarm.volume().nodeId, { volumes: [data] }))
   swarm.held.add('stop')
 

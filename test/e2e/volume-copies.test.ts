@@ -324,6 +324,19 @@ test('a copy remembers the latest restore of the swarm under which it was opened
   expect((await node.data.describe()).copies).toMatchObject([{ epoch: 1, restoreEpoch: 900 }])
 })
 
+test('the description says whether a volume without a mark has files', async () => {
+  const node = new VolumeNode('a')
+  await node.store.create({ name: NAME, labels: NONE, options: NONE })
+  const hasFiles = async () => (await node.data.describe()).volumes[0]?.hasUnclaimedFiles
+  expect(await hasFiles()).toBe(false)
+
+  node.sh('echo 1 > rows')
+  expect(await hasFiles()).toBe(true)
+
+  await claim(node, 1, {})
+  expect(await hasFiles()).toBe(false)
+})
+
 test('the description lists programs and named volumes, and says if the list is partial', async () => {
   const listVolumes = vi.fn()
   const node = await new VolumeNode('a', { listing: { listVolumes } }).create(false)
@@ -368,9 +381,15 @@ test('the description lists programs and named volumes, and says if the list is 
       },
     ],
     volumes: [
-      { name: NAME, hasOptions: false, hasPlugin: false, database: '' },
-      { name: 'old', hasOptions: false, hasPlugin: false, database: '' },
-      { name: 'shared', hasOptions: true, hasPlugin: false, database: '' },
+      { name: NAME, hasOptions: false, hasPlugin: false, hasUnclaimedFiles: false, database: '' },
+      { name: 'old', hasOptions: false, hasPlugin: false, hasUnclaimedFiles: false, database: '' },
+      {
+        name: 'shared',
+        hasOptions: true,
+        hasPlugin: false,
+        hasUnclaimedFiles: false,
+        database: '',
+      },
     ],
   })
   expect((await describeWith(undefined)).isPartial).toBe(true)

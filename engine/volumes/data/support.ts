@@ -1,6 +1,6 @@
 /** Finds out which programs for volumes the node has, and lists its volumes and copies. */
 
-import { access, constants, readFile } from 'node:fs/promises'
+import { access, constants, opendir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Log } from '../../../lib/log.ts'
 import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
@@ -73,7 +73,13 @@ export class Support {
     await databases.update(
       new Map(listed.flatMap(({ name, files }) => (files ? [[name, files]] : []))),
     )
-    const volumes = listed.map((each) => toNodeVolume(each, databases.get(each.name)))
+    // Only a claimed volume can be a mount, on which a read could hang.
+    const claimed = new Set(this.#copies.flatMap(({ kind, name }) => (kind === 'live' ? name : [])))
+    const volumes: NodeVolume[] = []
+    for (const each of listed) {
+      const hasFiles = isListed && !claimed.has(each.name) && (await hasEntries(each.files))
+      volumes.push(toNodeVolume(each, databases.get(each.name), hasFiles))
+    }
     const copies = this.#copies.slice(0, NODE_VOLUMES_MAX)
     const isPartial =
       ofEngine === undefined ||
@@ -163,7 +169,22 @@ export class Support {
   }
 }
 
-function toNodeVolume({ name, options }: Listed, database: string): NodeVolume {
+/** Reads only one entry, because a volume can have millions. */
+async function hasEntries(path: string | undefined): Promise<boolean> {
+  if (path === undefined) return false
+  try {
+    await using folder = await opendir(path, { bufferSize: 1 })
+    return (await folder.read()) !== null
+  } catch {
+    return false
+  }
+}
+
+function toNodeVolume(
+  { name, options }: Listed,
+  database: string,
+  hasUnclaimedFiles: boolean,
+): NodeVolume {
   // A plain volume of a Docker Engine is a bind mount of the Engine's own folder.
   const isOfEngine = options.get('device')?.endsWith(`/volumes/${name}/_data`) === true
   return {
@@ -171,6 +192,7 @@ function toNodeVolume({ name, options }: Listed, database: string): NodeVolume {
     hasOptions: options.size > 0 && !isOfEngine,
     database,
     hasPlugin: driverOf(options) !== 'local',
+    hasUnclaimedFiles,
   }
 }
 

@@ -55,7 +55,7 @@ function describeNewerCopy(view: View, volume: SwarmVolume): Doubt | undefined {
   }
 }
 
-/** The nodes may have copies of a volume with this name that the managers have lost in a restore. */
+/** The nodes may have data with this name that the managers have forgotten, or lost in a restore. */
 function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined {
   const { id, name } = volume
   const first = findFirstCopy(view, volume)
@@ -64,6 +64,12 @@ function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined
       (copy) => copy.name === name && copy.volumeId !== id,
     )
   if (first?.mode === 'existing') return undefined
+  const advice = `compare them with 'tsswarm volume look ${name} NODE', and choose with 'tsswarm volume adopt ${name} NODE'`
+  if (first?.rivalId !== undefined)
+    return {
+      message: `${nameOfNodeId(view, first.nodeId)} and ${nameOfNodeId(view, first.rivalId)} both have files of volume ${name}, and either may be newer`,
+      advice,
+    }
   const live = listEarlier(view.nodes.get(first?.nodeId ?? '')).find(({ kind }) => kind === 'live')
   // A folder without a mark may be an empty one from `volume create`.
   if (first === undefined || live === undefined) {
@@ -82,7 +88,7 @@ function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined
   return (
     rival && {
       message: `${nameOfNodeId(view, first.nodeId)} has data of an earlier volume ${name}, but a copy on ${nameOfNode(rival)} may be newer`,
-      advice: `compare them with 'tsswarm volume look ${name} NODE', and choose with 'tsswarm volume adopt ${name} NODE'`,
+      advice,
     }
   )
 }

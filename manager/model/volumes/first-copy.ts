@@ -2,6 +2,7 @@
  * Finds the node that already has the data of a volume without a home. The control loop for volumes
  * makes that node the home, and the scheduler places no task of the volume until then.
  */
+import { sortByRank } from '../../../lib/sort-by-rank.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { ClaimMode, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
@@ -17,7 +18,12 @@ import {
   mayHaveVolume,
 } from './homes.ts'
 
-export type FirstCopy = { readonly nodeId: string; readonly mode: ClaimMode }
+export type FirstCopy = {
+  readonly nodeId: string
+  readonly mode: ClaimMode
+  /** Another node whose files may just as well be the newest. A user must then choose. */
+  readonly rivalId?: string | undefined
+}
 
 /** Prefers the node of a running task, then that of the last task, then any that has the name. */
 export function findFirstCopy(view: View, volume: SwarmVolume): FirstCopy | undefined {
@@ -33,11 +39,9 @@ export function findFirstCopy(view: View, volume: SwarmVolume): FirstCopy | unde
   // The database may be between two tasks while its helper runs on another node.
   if (running !== undefined && rankOf(volume, running) <= rankOf(volume, last ?? running))
     return { nodeId: running.nodeId, mode: 'existing' }
-  const nodeId =
-    last?.nodeId ??
-    findHolder(view, volume) ??
-    live.find((task) => isNodeUp(view, task.nodeId))?.nodeId
-  return nodeId === undefined ? undefined : { nodeId, mode: 'any' }
+  if (last !== undefined) return { nodeId: last.nodeId, mode: 'any' }
+  const placed = live.find((task) => isNodeUp(view, task.nodeId))
+  return findHolder(view, volume) ?? (placed && { nodeId: placed.nodeId, mode: 'any' })
 }
 
 function findLastUser(view: View, volume: SwarmVolume, tasks: readonly Task[]): Task | undefined {
@@ -49,7 +53,7 @@ function findLastUser(view: View, volume: SwarmVolume, tasks: readonly Task[]): 
     .toSorted((a, b) => rankOf(volume, a) - rankOf(volume, b) || compareAge(b, a))[0]
 }
 
-function findHolder(view: View, volume: SwarmVolume): string | undefined {
+function findHolder(view: View, volume: SwarmVolume): FirstCopy | undefined {
   const services = listUserServices(view, [volume])
   const getEpoch = ({ description }: Node): number =>
     description?.volumeSupport?.copies.find(
@@ -59,8 +63,23 @@ function findHolder(view: View, volume: SwarmVolume): string | undefined {
   // Managers that were restored from a backup may not know the volume whose copies these are.
   const newest = Math.max(...all.map(getEpoch))
   const holders = all.filter((node) => getEpoch(node) === newest)
-  const allowed = holders.filter((node) => services.every((each) => matchesPlacement(each, node)))
-  return (allowed.find(({ id }) => isNodeUp(view, id)) ?? allowed[0] ?? holders[0])?.id
+  const isAllowed = (node: Node): boolean => services.every((each) => matchesPlacement(each, node))
+  const hasFiles = (node: Node): boolean =>
+    findNodeVolume(node, volume.name)?.hasUnclaimedFiles === true
+  const [holder] = sortByRank(holders, (node) =>
+    [isAllowed(node), hasFiles(node), isNodeUp(view, node.id)].map((is) => Number(!is)),
+  )
+  if (holder === undefined) return undefined
+  // A service that keeps a copy on each of its nodes goes on with the files there.
+  const others = volume.otherServiceIds.flatMap((id) => view.services.get(id) ?? [])
+  const rival = all.find(
+    (node) =>
+      node !== holder &&
+      hasFiles(node) &&
+      (isAllowed(node) || !isAllowed(holder)) &&
+      !others.some((each) => matchesPlacement(each, node)),
+  )
+  return { nodeId: holder.id, mode: 'any', rivalId: rival?.id }
 }
 
 function rankOf({ users }: SwarmVolume, task: Task): number {

@@ -93,9 +93,22 @@ export function suitsVolumes(view: View, task: Task, node: Node): boolean {
     nodeId !== '' && nodeId !== node.id && !isLost(view, nodeId)
   return (
     !volumes.some(isBlocked) &&
+    !homeless.some((each) => hasRivalFiles(view, each)) &&
     ![...volumes, ...listRelated(view, homeless)].some(isElsewhere) &&
     homeless.every((each) => !each.operation && (!needsSnapshots(each) || support?.btrfs))
   )
+}
+
+/** Whether one node has files without a mark, and another has data too. A user may have to choose. */
+function hasRivalFiles(view: View, { name }: SwarmVolume): boolean {
+  const all = [...view.nodes.list()].flatMap(({ description }) => description?.volumeSupport ?? [])
+  const unmarked = all.filter(({ volumes }) =>
+    volumes.some((each) => each.name === name && each.hasUnclaimedFiles),
+  )
+  const marked = all.filter(({ copies }) =>
+    copies.some((each) => each.name === name && each.kind === 'live'),
+  )
+  return unmarked.length > 0 && unmarked.length + marked.length > 1
 }
 
 /** Describes a volume for the trace. */

@@ -61,8 +61,10 @@ export class VolumeHost implements RuntimeVolumes {
 
   describe(): VolumeSupport {
     const volumes = this.disk.listNames().map((name) => {
-      const database = this.disk.findInPlace(name)?.history === undefined ? '' : this.database
-      return { name, hasOptions: false, hasPlugin: false, database }
+      const { history, epoch } = this.disk.findInPlace(name) ?? {}
+      const database = history === undefined ? '' : this.database
+      const hasUnclaimedFiles = history !== undefined && epoch === 0
+      return { name, hasOptions: false, hasPlugin: false, hasUnclaimedFiles, database }
     })
     const copies = this.disk.describeCopies()
     const tools = {
