@@ -1,8 +1,9 @@
 /** Tests that the paths of an image's `VOLUME` and anonymous mounts get volumes, and keep them. */
 import { describe, expect, test } from 'vitest'
+import { listVolumeNotes } from '../api/stacks/volume-notes.ts'
 import { defined } from '../lib/assert.ts'
 import { DAY_MS } from '../lib/clock.ts'
-import { FILES_LABEL, STACK_LABEL } from '../lib/docker/labels.ts'
+import { FILES_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../lib/docker/labels.ts'
 import { emptyToken, type Token } from '../proto/gen/access.ts'
 import {
   emptyCaller,
@@ -20,6 +21,7 @@ import { getCluster } from './ca/ca.ts'
 import { handleWrite } from './handlers.ts'
 import { findPreview } from './model/stack-settings/previews.ts'
 import { listChangedSince, listRevisions } from './model/stacks.ts'
+import { removeVolume } from './volumes/removal.ts'
 
 const PATH = '/var/lib/db'
 const KEPT = expect.stringMatching(/^shop_db-db-[0-9a-f]{8}-1$/)
@@ -198,6 +200,103 @@ test('a preview lists the volume as its own', () => {
   const swarm = new Swarm().deploy({}, { expiresMs: DAY_MS })
 
   expect(findPreview(swarm.view, 'shop')?.volumes).toEqual([KEPT])
+})
+
+function toStackSpec(key: string, wanted: Wanted = {}): ServiceSpec {
+  const labels = new Map([
+    [STACK_LABEL, 'shop'],
+    [STACK_IMAGE_LABEL, wanted.image ?? 'db:1'],
+  ])
+  return { ...specOf(key, { ...BARE, ...wanted }), annotations: { name: `shop_${key}`, labels } }
+}
+
+function deploySpecs(swarm: Swarm, ...services: readonly ServiceSpec[]): Swarm {
+  return swarm.deploy({}, { services, prune: true })
+}
+
+function removeStack(swarm: Swarm): Swarm {
+  swarm.send({ kind: 'stackRemove', stackRemove: { ...emptyStackRemove, name: 'shop' } })
+  swarm.pass(120_000)
+  return swarm
+}
+
+describe.each<[string, (swarm: Swarm, spec: ServiceSpec) => unknown]>([
+  ['in one deployment', deploySpecs],
+  ['after the removal of its stack', (swarm, spec) => deploySpecs(removeStack(swarm), spec)],
+  [
+    "by Docker's client",
+    (swarm, spec) => {
+      swarm.remove('shop_db')
+      swarm.pass(120_000)
+      swarm.send({ kind: 'serviceCreate', serviceCreate: { spec } })
+      swarm.pass(120_000)
+    },
+  ],
+])('a service that is replaced %s', (_, replace) => {
+  const start = (): Swarm => deploySpecs(new Swarm(), toStackSpec('db'))
+
+  test.each<Wanted>([{}, { image: 'db:2' }, { mounts: [volumeMount('', { target: PATH })] }])(
+    'is refused under another name with %j',
+    (wanted) => {
+      expect(() => replace(start(), toStackSpec('pg', wanted))).toThrow(
+        /shop_pg would .*"name: shop_db-db-\w+-1".*--accept-loss shop_db-db-\w+-1/,
+      )
+    },
+  )
+
+  test('is refused with a new volume at the path', () => {
+    const mounts = [volumeMount('shop_new', { target: PATH })]
+
+    expect(() => replace(start(), toStackSpec('db', { mounts }))).toThrow(/loss shop_db-db-\w+-1/)
+  })
+
+  test('keeps its data if it mounts the volume, as the refusal says', () => {
+    const swarm = start()
+    const mounts = [volumeMount(swarm.mounted().flat().join(), { target: PATH })]
+
+    replace(swarm, toStackSpec('pg', { mounts }))
+
+    expect(swarm.mounted('shop_pg')).toEqual([[KEPT]])
+  })
+
+  test.each<[string, Wanted]>([
+    ['db', { image: 'db:2' }],
+    ['web', { image: 'web:1' }],
+    ['pg', { mounts: [{ ...emptyMount, type: 'tmpfs', target: PATH }] }],
+  ])('needs no confirmation as %s with %j', (key, wanted) => {
+    const swarm = start()
+
+    replace(swarm, toStackSpec(key, wanted))
+
+    expect(swarm.running(`shop_${key}`)).toHaveLength(1)
+  })
+})
+
+test("a user's volume whose name ends like a kept one is missed after the removal of its stack", () => {
+  const toSpec = (source: string): ServiceSpec =>
+    toStackSpec('db', { mounts: [volumeMount(source, { target: PATH })] })
+  const swarm = removeStack(deploySpecs(new Swarm(), toSpec('shop_x-20240101-1')))
+
+  expect(() => deploySpecs(swarm, toSpec('shop_y'))).toThrow('--accept-loss shop_x-20240101-1')
+})
+
+test('a deployment after the removal of the volume says how its files come back', () => {
+  const swarm = new Swarm().deploy()
+  const name = swarm.mounted().flat().join()
+  removeStack(swarm)
+  swarm.write([
+    { kind: 'update', table: 'volumes', object: removeVolume(swarm, swarm.volume(name)) },
+  ])
+  const { now, wallMs, random, view } = swarm
+  const request = { caller: undefined, body: swarm.toDeployment() }
+  const context = { now, wallMs, random, caller: emptyCaller, managers: [] }
+  const services = handleWrite(view, request, context).changes.flatMap((change) =>
+    change.table === 'services' && change.kind === 'create' ? change.object : [],
+  )
+
+  expect(listVolumeNotes({ now: view, later: view }, services).Warnings).toEqual([
+    expect.stringContaining(`tsswarm volume adopt ${name} `),
+  ])
 })
 
 describe('a token', () => {

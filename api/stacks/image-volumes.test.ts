@@ -1,5 +1,7 @@
 /** Tests that the deployment of replicas does not warn of files that the user has left out on purpose. */
 import { expect, test } from 'vitest'
+import { nameKeptSource } from '../../manager/model/mounts/kept-volumes.ts'
+import { emptyServiceSpec } from '../../proto/gen/specs.ts'
 import { deployAs, startProduction } from '../../test/production-swarm.ts'
 
 test.each([
@@ -22,4 +24,31 @@ test.each([
   const { code, err } = await deployAs(swarm, file, '--plan shop')
 
   expect([code, err.includes('a VOLUME of its image')]).toEqual([2, isWarned])
+})
+
+test("the expiry of a preview names the volume that an image's VOLUME is about to get", async () => {
+  const swarm = await startProduction()
+  swarm.cli.backend.images.volumes.set('redis', ['/data'])
+
+  for (const flags of ['--plan', '']) {
+    const file = 'services: { db: { image: redis } }'
+    const { out, err } = await deployAs(swarm, file, `${flags} --expires 1h pr`.trim())
+
+    expect(out + err).toMatch(/the data in volume pr_db-data-\w{8}-1 is deleted/)
+  }
+})
+
+test('the plan shows that a renamed service would start without its kept volume', async () => {
+  const swarm = await startProduction()
+  const source = nameKeptSource(
+    { ...emptyServiceSpec, annotations: { name: 'shop_db', labels: new Map() } },
+    '/data',
+  )
+  const kept = `services: { db: { image: redis, volumes: ["data:/data"] } }
+volumes: { data: { name: "${source}" } }`
+  await deployAs(swarm, kept, 'shop')
+
+  const { err } = await deployAs(swarm, 'services: { kv: { image: redis } }', '--prune --plan shop')
+
+  expect(err).toMatch(/shop_kv would swap volume shop_db-data-.*--accept-loss shop_db-data-/)
 })

@@ -110,7 +110,7 @@ export function describeDataEffect(
       ...(IsMixed
         ? ['the copies are not from one instant, so one may name data that another one lacks']
         : []),
-      ...(Job ? [] : [`stack ${Source} has no cleaning job, so the preview gets all of its data`]),
+      ...(Job ? [] : [`stack ${Source} has no cleaning job, so the copies are not cleaned`]),
       ...(AllowsOutbound
         ? ['the preview can reach the outside, so it may send what the copied queues hold']
         : []),

@@ -2,6 +2,11 @@
 
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
+import {
+  keepsVolumes,
+  nameInSlot,
+  nameKeptSource,
+} from '../../manager/model/mounts/kept-volumes.ts'
 import { isProduction } from '../../manager/model/production.ts'
 import { hasPreviewLogin } from '../../manager/model/routes/logins.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
@@ -13,13 +18,16 @@ import {
   listServiceMounts,
 } from '../../manager/model/stack-settings/previews.ts'
 import { listStackServices } from '../../manager/model/stacks.ts'
-import { findDeclaration } from '../../manager/model/volumes/homes.ts'
+import { findDeclaration, findVolume } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 import type { PreviewJson } from '../../rules/api/stacks.ts'
+import { listUnkeptPaths } from '../../rules/data/image-volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { formatTime } from '../shape/objects.ts'
+import type { Subjects } from './data-notes.ts'
 import { listOpenPreviews } from './login-notes.ts'
 import { dataToJson } from './preview-data.ts'
 import { describeEndedPreviewLogin } from './protection-notes.ts'
@@ -41,7 +49,12 @@ export function findPreviewJson(view: View, stack: string): PreviewJson | undefi
   }
 }
 
-export function describePreview(before: View, after: View, request: StackDeploy): Texts {
+export function describePreview(
+  before: View,
+  after: View,
+  request: StackDeploy,
+  subjects: Subjects,
+): Texts {
   const isolated = toPreviewRequest(before, request)
   const { name, expiresMs, services } = isolated.request
   const preview = findPreviewJson(after, name)
@@ -58,7 +71,8 @@ export function describePreview(before: View, after: View, request: StackDeploy)
       Warnings: listOpenPreviews(after, request),
     }
   const { Volumes, LifetimeSeconds, ExpiresAt } = preview
-  const data = Volumes.length === 0 ? '' : `, and the data in ${formatVolumes(Volumes)} is deleted`
+  const deleted = [...new Set([...Volumes, ...listComingVolumes(after, name, subjects)])]
+  const data = deleted.length === 0 ? '' : `, and the data in ${formatVolumes(deleted)} is deleted`
   const time = `${ExpiresAt.slice(0, 16).replace('T', ' ')} UTC`
   const expiry = `stack ${name} expires in ${formatLifetime(LifetimeSeconds)} (${time})${data}`
   const isProtected = services.some(({ volumes }) =>
@@ -120,6 +134,19 @@ export function listKeepingWarnings(view: View, stack: string): readonly string[
   return listStackServices(view, stack)
     .filter((service) => hasPreviewLogin(view, service))
     .flatMap(({ spec }) => listRoutes(view, spec).map(getRouteKey).map(describeEndedPreviewLogin))
+}
+
+/** The volume of an image's `VOLUME` joins the preview only with the first task of its service. */
+function listComingVolumes(view: View, stack: string, subjects: Subjects): readonly string[] {
+  return listStackServices(view, stack)
+    .filter(({ spec }) => keepsVolumes(spec))
+    .flatMap(({ spec }) =>
+      listUnkeptPaths(
+        spec?.task?.container?.mounts ?? [],
+        subjects.get(nameOfSpec(spec)) ?? [],
+      ).map((path) => nameInSlot(nameKeptSource(spec, path), 1)),
+    )
+    .filter((name) => findVolume(view, name) === undefined)
 }
 
 function listStaying(view: View, stack: string, isUndeclared: boolean): readonly string[] {

@@ -15,6 +15,7 @@ import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { EnvResult } from '../../rules/api/stack-settings.ts'
 import type { PlanJson, StackChanges } from '../../rules/api/stacks.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
+import type { Subjects } from './data-notes.ts'
 import { describeFormerData } from './former-data-notes.ts'
 import { describeDataEffect } from './preview-data.ts'
 import { describePreview } from './preview-notes.ts'
@@ -36,10 +37,11 @@ export function listRouteNotes(after: View, stack: string): readonly string[] {
 export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data'>>(
   { before, after }: Readonly<Record<'before' | 'after', View>>,
   request: StackDeploy,
+  subjects: Subjects,
   reply: T,
 ): T {
   const { name, envRevision } = request
-  const preview = describePreview(before, after, request)
+  const preview = describePreview(before, after, request, subjects)
   const data = describeDataEffect({ before, after }, name, reply.Data)
   const former = describeFormerData(before, after, name)
   const networks = [...after.networks.list()].filter(

@@ -190,7 +190,7 @@ export async function applyDeployment(
   const result = { ...changes, ...notes, Warnings }
   const after = await backend.read('stale')
   return backend
-    .runPlan(() => withSettingsNotes({ before, after }, stackDeploy, result))
+    .runPlan(() => withSettingsNotes({ before, after }, stackDeploy, subjects, result))
     .catch(ifEnded({ ...result, Warnings: [...new Set([...Warnings, UNCHECKED])] }))
 }
 
@@ -211,7 +211,7 @@ export async function describeDeployment(
     const accepted = [...request.leavesVolumes, ...listAcceptedLosses(ask)]
     const open = swaps.filter(({ volume }) => !accepted.includes(volume)).map(swapToJson)
     const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
-    const described = withSettingsNotes({ before: view, after: plan.after }, request, {
+    const described = withSettingsNotes({ before: view, after: plan.after }, request, subjects, {
       Name: request.name,
       Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
       ChangedSince: listChangedSince(view, request.name),

@@ -1,6 +1,7 @@
 /** Says where the named volumes of services live, and why. `data-notes.ts` calls it. */
 import { getMostReplicas } from '../../manager/model/autoscaling/replicas.ts'
 import { isGlobal } from '../../manager/model/mode.ts'
+import { keepsVolumes, mayInherit } from '../../manager/model/mounts/kept-volumes.ts'
 import { matchesPlacement } from '../../manager/model/outdated-task.ts'
 import { listRemovedCopies } from '../../manager/model/volumes/copies.ts'
 import { formatAdoption } from '../../manager/model/volumes/doubt.ts'
@@ -30,10 +31,20 @@ export function listVolumeNotes(
   services: readonly Service[],
 ): { readonly Warnings: readonly string[]; readonly Notes: readonly string[] } {
   const uses = Map.groupBy(services.flatMap(listUses), ({ mount }) => nameOfMount(mount))
-  const notes = [...uses].flatMap(([name, each]) => [
-    ...describeVolume(views, name, each),
-    ...describeWriters(views.later, name),
-  ])
+  const before = views.before ?? views.now
+  // The volume of an image's `VOLUME` is in no spec until the first task asks for it.
+  const inherited = [...before.volumes.list()].filter(
+    (volume) =>
+      listRemovedCopies(volume).length > 0 &&
+      services.some(({ spec }) => keepsVolumes(spec) && mayInherit(spec, volume.name)),
+  )
+  const notes = [
+    ...[...uses].flatMap(([name, each]) => [
+      ...describeVolume(views, name, each),
+      ...describeWriters(views.later, name),
+    ]),
+    ...inherited.flatMap(({ name }) => describeRemoved(before, name)),
+  ]
   const textsOf = (isWarning: boolean): readonly string[] => [
     ...new Set(
       notes.filter((each: Note) => !!each.isWarning === isWarning).map(({ text }) => text),

@@ -103,8 +103,7 @@ const UPDATE = 'service update'
 const ADD = 'machine add HOST'
 const MIRROR = 'volume update data --mirrors 1'
 const BACK_UP = 'swarm update --backup-to REPOSITORY'
-const NAMED =
-  '--mount-add type=volume,source=shop_db-data,target=/data --accept-loss shop_db-data shop_db'
+const NAMED = '--mount-add type=volume,source=shop_db-data,target=/data shop_db'
 
 /** The row of `shop_db`, and the commands without `tsswarm`. A `!` marks a serious weakness. */
 const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
@@ -533,7 +532,10 @@ test.each(CASES.filter(([, , , command]) => command).map(([name, shop]) => ({ na
           continue
         }
         const more = words[0] === 'service' ? ['--detach', '--no-resolve-image'] : []
-        const { code, err } = await swarm.run(...words, ...more)
+        // The message says which flag the user adds once the files are saved.
+        const flag = /Then add (--accept-loss \S+)/.exec(Message)?.[1]?.split(' ') ?? []
+        if (flag[0]) expect((await swarm.run(...words, ...more)).err).toContain(flag.join(' '))
+        const { code, err } = await swarm.run(...words, ...more, ...flag)
         expect(code, `${command}: ${err}`).toBe(0)
       }
       const left = judge(swarm.backend.store.view()).Weaknesses.map((each) => each.Message)
@@ -671,4 +673,12 @@ test('the notes name what a service may reach', () => {
   const spec = { task: { container: { reach: ['cloud-metadata'] } } }
 
   expect(judgeShop({ spec }).Notes.join('\n')).toContain('may reach cloud-metadata.')
+})
+
+test('the weakness of a VOLUME without a mount has the commands that save its files', () => {
+  const judged = judgeShop({ status: { container: { imageVolumes: ['/data'] } } })
+
+  expect(JSON.stringify(judged)).toMatch(
+    /'tsswarm cp -a shop_db\.\S+:\/data DIR'.*'tsswarm volume import shop_db-data DIR'/,
+  )
 })

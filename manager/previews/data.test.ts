@@ -25,6 +25,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import { emptyDataRequest } from '../../proto/gen/stack-settings.ts'
 import { emptyVolumeBackup, emptyVolumeRestore } from '../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { listNow } from '../../test/problems.ts'
 import { backupTo, specOf, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
@@ -32,6 +33,7 @@ import { getCluster } from '../ca/ca.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { formatJobName } from '../model/stack-settings/cleaning-job.ts'
 import { findPreviewData } from '../model/stack-settings/preview-data.ts'
+import { findPreview } from '../model/stack-settings/previews.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 
@@ -170,6 +172,27 @@ test("only the source's job runs on a copy until it has succeeded, also with a n
   expect([...swarm.view.services.by('name', swarm.job)]).toEqual([])
   expect([...swarm.view.networks.by('name', swarm.job)]).toEqual([])
   expect(swarm.listTitles()).toEqual([])
+})
+
+test.each<[string, NonNullable<Wanted['mounts']>]>([
+  ["an image's VOLUME", []],
+  ['an anonymous mount', [volumeMount('', { target: '/kept' })]],
+])('the volume that keeps %s is copied, and goes with the preview', (_, mounts) => {
+  const services = { cache: { image: 'cache:1', mounts } }
+  const swarm = new Swarm({ web: { mounts: [] } })
+  swarm.declared.set('cache:1', ['/kept'])
+  swarm.deploy('shop', services).pass(MINUTE_MS)
+  const sourceName = [...swarm.view.volumes.list()].map(({ name }) => name).join()
+  const name = sourceName.replace('shop', 'pr')
+
+  swarm.addPoints(sourceName, 1).preview(services).pass(MINUTE_MS)
+  const first = swarm.running('pr_cache')
+  swarm.preview(services).pass(MINUTE_MS)
+
+  expect(swarm.data).toMatchObject({ state: 'ready', copies: [{ name, sourceName }] })
+  expect(first.flatMap(listVolumeMounts)).toMatchObject([{ name }])
+  expect(swarm.running('pr_cache')).toEqual(first)
+  expect(findPreview(swarm.view, 'pr')?.volumes).toEqual([name])
 })
 
 test('a long cleaning does not fail the watch of the deployment', () => {

@@ -13,6 +13,7 @@ import { getMostReplicas } from '../autoscaling/replicas.ts'
 const SLOT = '{{.Task.Slot}}'
 /** Marks the mount of a volume that stands for an anonymous one. It goes when its file drops that. */
 const UNNAMED_LABEL = 'tsswarm.anonymous'
+const KEPT_END = /-[\da-f]{8}-\d+$/
 
 export function isKeptMount({ type, source, target }: Mount): boolean {
   return type === 'volume' && source.endsWith(SLOT) && source.endsWith(toSuffix(target))
@@ -31,11 +32,38 @@ export function keepsVolumes(spec: ServiceSpec | undefined): boolean {
 
 /** Returns the source of the mount. */
 export function nameKeptSource(spec: ServiceSpec | undefined, path: string): string {
-  const { name = '', labels } = spec?.annotations ?? {}
-  const stack = labels?.get(STACK_LABEL)
-  const own = stack === undefined || name.startsWith(`${stack}_`) ? name : `${stack}_${name}`
-  const last = path.slice(path.lastIndexOf('/') + 1).slice(0, 30)
-  return `${own}-${last}`.replaceAll(/[^\w.-]/g, '-') + toSuffix(path)
+  return nameStart(spec, path.slice(path.lastIndexOf('/') + 1).slice(0, 30)) + toSuffix(path)
+}
+
+/**
+ * Returns whether the volume may keep a path at which the spec mounts nothing of its own. A name has
+ * only the checksum of its path, so the name of a user's volume can look the same.
+ */
+export function mayKeepOpenPath(spec: ServiceSpec | undefined, name: string): boolean {
+  const end = name.replace(/-\d+$/, `-${SLOT}`)
+  return (
+    KEPT_END.test(name) &&
+    listMounts(spec).every(
+      (mount) =>
+        isAnonymousData(mount) ||
+        isOfKeptSource(name, mount.source) ||
+        !end.endsWith(toSuffix(mount.target)),
+    )
+  )
+}
+
+/** Returns whether the service would get this volume of an earlier one with its name. */
+export function mayInherit(spec: ServiceSpec | undefined, name: string): boolean {
+  return name.replace(KEPT_END, '').startsWith(nameStart(spec, '')) && mayKeepOpenPath(spec, name)
+}
+
+/** Returns the spec with volumes of its own at the paths that `model` keeps, and that it leaves open. */
+export function withKeptLike(spec: ServiceSpec, model: readonly Mount[]): ServiceSpec {
+  const sources = model.filter(isKeptMount).flatMap(({ target }) => {
+    const [path, given] = [cleanMountPath(target), findMount(spec, target)]
+    return given && !isAnonymousData(given) ? [] : [[path, nameKeptSource(spec, path)] as const]
+  })
+  return withKeptPaths(spec, new Map(sources), undefined)
 }
 
 export function nameInSlot(source: string, slot: number): string {
@@ -118,6 +146,13 @@ function findMount(spec: ServiceSpec, path: string): Mount | undefined {
 
 function listMounts(spec: ServiceSpec | undefined): readonly Mount[] {
   return spec?.task?.container?.mounts ?? []
+}
+
+function nameStart(spec: ServiceSpec | undefined, folder: string): string {
+  const { name = '', labels } = spec?.annotations ?? {}
+  const stack = labels?.get(STACK_LABEL)
+  const own = stack === undefined || name.startsWith(`${stack}_`) ? name : `${stack}_${name}`
+  return `${own}-${folder}`.replaceAll(/[^\w.-]/g, '-')
 }
 
 function toSuffix(path: string): string {

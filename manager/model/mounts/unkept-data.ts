@@ -56,12 +56,23 @@ export function listUnkeptLosses(view: View, changes: readonly Change[]): readon
         isTaskDirty(task, after, view.nodes.get(task.nodeId)))
     if (!ends) return []
     const name = nameOf(before)
-    return describeLosses(view, after ?? before, task, (path, fill) => {
+    return describeLosses(view, after ?? before, task, (path, volume) => {
       const loss = `${name} would lose its files in ${path}, which are in an anonymous volume of its last task`
-      const copy = `'tsswarm cp -a ${name}.${task.slot}.${task.id}:${path} DIR'`
-      return `${loss}: to keep them, first stop the writes to it, copy them as root with ${copy}${fill}`
+      return `${loss}: to keep them, ${describeRescue(before, task, path, volume)}`
     })
   })
+}
+
+/** Names the commands that copy the task's files, and put them into `volume` if there is one. */
+export function describeRescue(
+  service: Service,
+  { slot, id }: Task,
+  path: string,
+  volume: string | undefined,
+): string {
+  const copy = `'tsswarm cp -a ${nameOf(service)}.${slot}.${id}:${path} DIR'`
+  const fill = volume ? `, and fill its next volume with 'tsswarm volume import ${volume} DIR'` : ''
+  return `first stop the writes to it, copy them as root with ${copy}${fill}`
 }
 
 function listOfNode(view: View, nodeId: string): readonly Loss[] {
@@ -86,19 +97,18 @@ function describeLosses(
   view: View,
   { spec }: Service,
   task: Task,
-  describe: (path: string, fill: string) => string,
+  describe: (path: string, nextVolume: string | undefined) => string,
 ): readonly Loss[] {
   return listAnonymousPaths(task).flatMap((path) => {
     const next = spec?.task?.container?.mounts.find(({ target }) => cleanMountPath(target) === path)
     const kept = nameInSlot(nameKeptSource(spec, path), 1)
     if (!isRunning(task) && findVolume(view, kept)?.nodeId) return []
     const volume = nameInSlot((next?.type === 'volume' && next.source) || kept, 1)
-    const fill = `, and fill its next volume with 'tsswarm volume import ${volume} DIR'`
     const hasVolume =
       next === undefined || (next.type === 'volume' && next.volumeOptions.size === 0)
     return {
       volume: VOLUME_NAME.test(volume) ? volume : kept,
-      text: describe(path, hasVolume ? fill : ''),
+      text: describe(path, hasVolume ? volume : undefined),
     }
   })
 }

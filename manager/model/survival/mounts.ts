@@ -12,6 +12,7 @@ import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isJob } from '../mode.ts'
+import { describeRescue } from '../mounts/unkept-data.ts'
 import { nameOfNode } from '../node.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { findDatabaseAt, findDatabaseByPath, findWriterLimit } from '../volumes/databases.ts'
@@ -59,7 +60,7 @@ export function judgeMounts(
       if (mount.source === '')
         return mount.readOnly
           ? []
-          : judgeScratch(service, mount.target, { isMounted: true, isMeant: true })
+          : judgeScratch(subject, mount.target, { isMounted: true, isMeant: true })
       const use = named.find(({ source }) => source === mount.source)
       if (use === undefined || homed.some(({ name }) => name === use.name)) return []
       return judgeHomeless(survey, subject, { ...use, isWritable: !mount.readOnly })
@@ -69,7 +70,8 @@ export function judgeMounts(
 }
 
 /** Only a task that has started knows the `VOLUME`s of its image. */
-function judgeUnmounted({ service, tasks, running }: Subject): readonly Finding[] {
+function judgeUnmounted(subject: Subject): readonly Finding[] {
+  const { service, tasks, running } = subject
   if (
     running.length === 0 &&
     !isJob(service) &&
@@ -84,7 +86,7 @@ function judgeUnmounted({ service, tasks, running }: Subject): readonly Finding[
     .filter((path) => !targets.includes(path))
     .flatMap((path) => {
       const isMeant = container !== undefined && isLeftOutOnPurpose(container, paths, path)
-      return judgeScratch(service, path, { isMounted: false, isMeant })
+      return judgeScratch(subject, path, { isMounted: false, isMeant })
     })
 }
 
@@ -93,7 +95,7 @@ function judgeUnmounted({ service, tasks, running }: Subject): readonly Finding[
  * which is serious unless it is a cache.
  */
 function judgeScratch(
-  service: Service,
+  { service, running }: Subject,
   path: string,
   { isMounted, isMeant }: Readonly<Record<'isMounted' | 'isMeant', boolean>>,
 ): readonly Finding[] {
@@ -103,6 +105,12 @@ function judgeScratch(
   const isDatabase = findDatabaseAt(container, clean(path)) !== undefined
   if (isMeant && !isDatabase) return [{ loss }]
   const what = isMounted ? 'an anonymous volume' : 'a VOLUME of its image without a mount'
+  const only = getMostReplicas(service.spec) === 1 ? running[0] : undefined
+  const volume = nameOf(service) + toSuffix(path)
+  // The command lacks the flag, so that one who pastes it before the copy loses nothing.
+  const advice = only
+    ? `to keep its files, ${describeRescue(service, only, path, volume)}. Then add --accept-loss ${volume} to the update`
+    : 'save its files first'
   return [
     {
       survival: { ...fails('restarts empty'), isRunning: true },
@@ -110,9 +118,9 @@ function judgeScratch(
       backups: NO_BACKUPS,
       weakness: {
         Kind: 'mount',
-        Message: `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: save its files first, or mount a tmpfs there if they are not needed`,
+        Message: `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: ${advice}. If the files are not needed, mount a tmpfs there`,
         IsSerious: isMounted || !isMeant,
-        ...toNamedVolume(service, path, { acceptsLoss: getMostReplicas(service.spec) === 1 }),
+        ...toNamedVolume(service, path),
       },
     },
   ]
@@ -158,20 +166,11 @@ function judgeOptions(service: Service, mount: Mount): readonly Finding[] {
   return [{ ...ON_STORAGE, weakness }]
 }
 
-/** `acceptsLoss` is for files in an anonymous volume, which the user saves first. */
-function toNamedVolume(
-  service: Service,
-  path: string,
-  { acceptsLoss = false } = {},
-): ReturnType<typeof toUpdate> {
+function toNamedVolume(service: Service, path: string): ReturnType<typeof toUpdate> {
   const [key, name] = [keyOf(service) + toSuffix(path), nameOf(service) + toSuffix(path)]
   return toUpdate(
     service,
-    [
-      '--mount-add',
-      `type=volume,source=${name},target=${path}`,
-      ...(acceptsLoss ? ['--accept-loss', name] : []),
-    ],
+    ['--mount-add', `type=volume,source=${name},target=${path}`],
     `mount "${key}:${path}" in its volumes, and add "${key}:" to the volumes of the file`,
   )
 }

@@ -2,6 +2,7 @@
  * Finds the volumes whose data a change of services would take from them, as a mistyped name or a
  * rollback does (docs/stack-data.md). `manager/loss-gate.ts` refuses those that nobody has accepted.
  */
+import { findReference } from '../../../lib/docker/image-reference.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
@@ -15,8 +16,14 @@ import { type Change, changedId } from '../../store/change.ts'
 import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
 import { isOwnFailure } from '../history/result.ts'
-import { withFormerKept } from '../mounts/kept-volumes.ts'
-import { findPreview, listServiceMounts } from '../stack-settings/previews.ts'
+import {
+  keepsVolumes,
+  mayInherit,
+  mayKeepOpenPath,
+  withFormerKept,
+  withKeptLike,
+} from '../mounts/kept-volumes.ts'
+import { countSlots, findPreview, listServiceMounts } from '../stack-settings/previews.ts'
 import {
   findStackName,
   isSameSpec,
@@ -38,7 +45,6 @@ type Use = VolumeMount & {
 type Pair = Readonly<Record<'was' | 'is', readonly Service[]>>
 
 const OUTDATED = 'which lacks what the service has written since it left that'
-const KEPT_NAME = /-[\da-f]{8}-\d+$/
 const EMPTY = 'which is new and empty'
 
 export function swapToJson({ volume, text }: Swap): { Volume: string; Message: string } {
@@ -54,17 +60,19 @@ export function listSwaps(views: Views, stack: string): readonly Swap[] {
       `stack ${stack} would start with a new volume, and without the data in volume ${volume}`,
     ),
   )
-  const uses = listUses(listStackServices(views.after, stack))
-  const parts = listSwappedParts(views.before, stack, uses)
-  return unique([...listStackSwaps(views, stack), ...abandoned, ...parts])
+  const services = listStackServices(views.after, stack)
+  const parts = listSwappedParts(views.before, stack, listUses(services))
+  const returns = listStackServices(views.before, stack).length === 0
+  const renamed = returns ? services.flatMap((each) => listFormerKept(views, each)) : []
+  return unique([...listStackSwaps(views, stack), ...abandoned, ...renamed, ...parts])
 }
 
-/** Returns the swaps of any other write. It costs little unless the mounts of a service change. */
+/** Returns the swaps of any other write. It costs little unless a service is new, or its mounts change. */
 export function listChangedSwaps(before: View, changes: readonly Change[]): readonly Swap[] {
   const changed = changes.flatMap((change) => {
     if (change.table !== 'services' || change.kind === 'remove') return []
     const was = before.services.get(changedId(change))
-    return isEqual(mountsOf(was?.spec), mountsOf(change.object.spec)) ? [] : change.object.id
+    return was && isEqual(mountsOf(was.spec), mountsOf(change.object.spec)) ? [] : change.object.id
   })
   if (changed.length === 0) return []
   const views = { before, after: viewAfter(before, changes) }
@@ -74,7 +82,7 @@ export function listChangedSwaps(before: View, changes: readonly Change[]): read
     // A service that joins or leaves a stack is no part of it on one side.
     const single = group.flatMap((is) => {
       const was = before.services.get(is.id)
-      if (was === undefined) return listPredecessors(before, is)
+      if (was === undefined) return [...listPredecessors(views, is), ...listFormerKept(views, is)]
       const isInside = stack !== undefined && findStackName(was) === stack
       return isInside ? [] : compare(views, { was: [was], is: [is] })
     })
@@ -139,13 +147,15 @@ function compare({ before, after }: Views, services: Pair): readonly Swap[] {
   const [formerNames, names] = [was, is].map((uses) => new Set(uses.map(({ name }) => name)))
   const ids = new Set(services.is.map(({ id }) => id))
   const byService = Map.groupBy(is, ({ service }) => service.id)
-  const ofNewServices = is.filter(({ service }) => !before.services.get(service.id))
+  const created = services.is.filter(({ id }) => !before.services.get(id))
+  const ofNewServices = listUses(created)
   return was.flatMap((old): readonly Swap[] => {
     const { name, source, target, isWritable, isMovable } = old
     const service = after.services.get(old.service.id)
     if (service !== undefined && !ids.has(service.id)) return []
     const uses = service ? (byService.get(service.id) ?? []) : ofNewServices
-    const successor = uses.find((use) => use.target === target)
+    const stated = uses.find((use) => use.target === target)
+    const successor = stated ?? (service ? undefined : foreseeKept(old, created))
     if (
       isWritable &&
       successor?.name === name &&
@@ -175,21 +185,70 @@ function compare({ before, after }: Views, services: Pair): readonly Swap[] {
       return service && bind === undefined && isLeft ? [newSwap(name, text, old)] : []
     }
     const flaw = (service || isLeft) && describeSuccessor(before, old, next)
-    const text = `${nameOf(next.service)} would swap volume ${name} for ${next.name}, ${flaw}`
+    const advice =
+      stated || service ? '' : adviseMount(countSlots(old.service.spec) > 1 ? source : name, target)
+    const text = `${nameOf(next.service)} would swap volume ${name} for ${next.name}, ${flaw}${advice}`
     const isEmpty = next.isMovable && !existsAnywhere(before, next.name)
     return flaw ? [newSwap(name, text, isEmpty ? undefined : old)] : []
   })
+}
+
+/** No file shows the volume of an image's `VOLUME`, so only the image tells that a service is renamed. */
+function foreseeKept(old: Use, created: readonly Service[]): Use | undefined {
+  const imageOf = ({ spec }: Service): string | undefined => spec?.task?.container?.image
+  const heirs = created
+    .filter((service) => isSameImageName(imageOf(service), imageOf(old.service)))
+    .map(({ spec, ...rest }) => ({
+      ...rest,
+      spec: spec && withKeptLike(spec, mountsOf(old.service.spec)),
+    }))
+  return listUses(heirs).find(({ target }) => target === old.target)
+}
+
+/** Finds the same for a service whose predecessor is gone already, by the labels of the volumes. */
+function listFormerKept(views: Views, service: Service): readonly Swap[] {
+  const { spec } = service
+  const [stack, image] = [findStackName(service), spec?.annotations?.labels.get(STACK_IMAGE_LABEL)]
+  if (stack === undefined || !image || !keepsVolumes(spec)) return []
+  const own = listStackVolumes(views.before, stack)
+  const kept = own.filter(
+    ({ name, labels, users }) =>
+      users.length === 0 &&
+      mayKeepOpenPath(spec, name) &&
+      isSameImageName(labels.get(STACK_IMAGE_LABEL), image),
+  )
+  if (kept.length === 0 || own.some(({ name }) => mayInherit(spec, name))) return []
+  const mounted = new Set(listUses(listStackServices(views.after, stack)).map(({ name }) => name))
+  return withoutInherited(views.after, stack, kept)
+    .filter(({ name }) => !mounted.has(name))
+    .map(({ name }) =>
+      newSwap(
+        name,
+        `${nameOf(service)} would start without the data in volume ${name}${adviseMount(name, "the image's VOLUME")}`,
+      ),
+    )
+}
+
+function adviseMount(name: string, place: string): string {
+  return ` (to keep the data, declare a volume with "name: ${name}" in the file, and mount it at ${place})`
+}
+
+/** Ignores the tags and the digests. */
+function isSameImageName(left = '', right = ''): boolean {
+  const [a, b] = [findReference(left), findReference(right)]
+  return a !== undefined && a.registry === b?.registry && a.repository === b.repository
 }
 
 /**
  * Docker's client creates the services of a stack one by one, so a later one may still mount an unused
  * volume. A volume keeps the labels of its user, whose image shows which service it has belonged to.
  */
-function listPredecessors(before: View, service: Service): readonly Swap[] {
+function listPredecessors({ before, after }: Views, service: Service): readonly Swap[] {
   const image = service.spec?.annotations?.labels.get(STACK_IMAGE_LABEL)
   const written = listUses([service]).filter((use) => use.isWritable && use.isMovable)
   if (!image || !written[0] || written.some(({ name }) => existsAnywhere(before, name))) return []
-  return listStackVolumes(before, findStackName(service) ?? '')
+  const stack = findStackName(service) ?? ''
+  return withoutInherited(after, stack, listStackVolumes(before, stack))
     .filter(({ labels, users }) => users.length === 0 && labels.get(STACK_IMAGE_LABEL) === image)
     .map(({ name }) =>
       newSwap(
@@ -228,14 +287,23 @@ function listAbandoned({ before, after }: Views, stack: string): readonly string
   const known = new Set(own.map(({ name }) => name))
   const gainsVolume = uses.some(({ name }) => !known.has(name))
   const left = own.filter(({ name, users }) => !mounted.has(name) && users.length === 0)
-  return gainsVolume ? left.map(({ name }) => name) : []
+  return gainsVolume ? withoutInherited(after, stack, left).map(({ name }) => name) : []
 }
 
 /** The volume of an image's `VOLUME` is in no file. Its service gets it again with its first task. */
+function withoutInherited(
+  after: View,
+  stack: string,
+  volumes: readonly SwarmVolume[],
+): readonly SwarmVolume[] {
+  const services = listStackServices(after, stack)
+  return volumes.filter(({ name }) => !services.some(({ spec }) => mayInherit(spec, name)))
+}
+
 function listStackVolumes(view: View, stack: string): readonly SwarmVolume[] {
   return [...view.volumes.list()].filter(
-    ({ name, labels, nodeId, isForgotten }) =>
-      labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten && !KEPT_NAME.test(name),
+    ({ labels, nodeId, isForgotten }) =>
+      labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten,
   )
 }
 

@@ -14,20 +14,24 @@ import {
   type Preview,
   type StackSettings,
 } from '../../../proto/gen/stack-settings.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
+import { stripStack } from '../../../rules/stack/export/names.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
+import { nameInSlot, withKeptLike } from '../../model/mounts/kept-volumes.ts'
 import {
   getPreviewState,
   hasPreview,
   listLostVolumes,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
-import { getLastNumber, listStackServices } from '../../model/stacks.ts'
+import { findStackName, getLastNumber, listStackServices } from '../../model/stacks.ts'
 import { countVolumes } from '../../model/volumes/counts.ts'
 import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
 import { getClusterEpoch } from '../../model/volumes/mirror-link.ts'
 import type { Change } from '../../store/change.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
+import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { withData } from './preview-data.ts'
 import { checkNotEnding, checkPreviewVolumes, trackVolumes } from './preview-volumes.ts'
@@ -41,7 +45,9 @@ export function deployPreview(
   context: HandlerContext,
 ): { readonly preview: Preview | undefined; readonly services: readonly ServiceSpec[] } {
   const renewed = withData(view, request, renew(view, request, context), context)
-  const services = request.services.map((spec) => withMarks(spec, request.name, renewed))
+  const services = request.services
+    .map((spec) => withKeptOfSource(view, spec, request.name, renewed))
+    .map((spec) => withMarks(spec, request.name, renewed))
   if (renewed === undefined) return { preview: undefined, services }
   // The specs are not validated yet, and each replica can have its own volumes.
   checkPreviewVolumes(
@@ -109,6 +115,24 @@ function toCurrent(view: View, settings: StackSettings, { random }: HandlerConte
     data: known?.data,
     keepsVariables: revisions.length > 0 && getLastNumber(view, stack) > 0,
   }
+}
+
+/** The copies are chosen before any node has seen the image, so the source shows its `VOLUME`s. */
+function withKeptOfSource(
+  view: View,
+  spec: ServiceSpec,
+  stack: string,
+  preview: Preview | undefined,
+): ServiceSpec {
+  const data = preview?.data
+  if (data === undefined || data.copies.length > 0 || spec.mode?.kind !== 'replicated') return spec
+  const name = `${data.source}_${stripStack(nameOfSpec(spec), stack)}`
+  const [model] = view.services.by('name', nameKey(name))
+  if (model === undefined || findStackName(model) !== data.source) return spec
+  const filled = (model.spec?.task?.container?.mounts ?? []).filter(
+    ({ source }) => findVolume(view, nameInSlot(source, 1))?.nodeId,
+  )
+  return withKeptLike(spec, filled)
 }
 
 /** Marks the mounts of the volumes that a preview may create, and takes the mark from all others. */
