@@ -52,7 +52,7 @@ const BESIDE: readonly RegExp[] = [
   /\.DisruptionBudget$/,
   /^GET \/services.*\.Schedule(?:Status)?$/,
   /\.Dependencies$/,
-  /^GET \/services.*\.WaitsFor$/,
+  /^GET \/services.*\.(?:WaitsFor|Spared)$/,
   /^GET \/(?:services|tasks).*\.Canary$/,
   /^GET \/tasks.*\.Status\.WaitsForVolume$/,
   /^GET \/services.*\.Autoscaling$/,

@@ -68,7 +68,7 @@ const SECTIONS: Readonly<Record<string, readonly Known[]>> = {
   Services: [
     ...listSent(serviceSpec.fields),
     ...listReplied(serviceToJson(SERVICE)).filter(isOutsideSpec),
-    ...['ServiceStatus', 'ClosedPorts', 'RegistryLogin'].map((path) => ({ path })),
+    ...['ServiceStatus', 'ClosedPorts', 'RegistryLogin', 'Spared'].map((path) => ({ path })),
   ],
   Tasks: [
     ...listReplied(taskToJson(task({ status: TASK_STATUS }))),

@@ -103,6 +103,7 @@ function serviceExtensionsToJson(service: Service): ServiceExtensions {
           Condition: each.condition,
         }))
       : undefined,
+    Spared: service.sparedTask !== undefined || undefined,
     Canary: canaryToJson(service),
     Following: followingToJson(service),
     ScheduleStatus: scheduleStatusToJson(service),

@@ -83,10 +83,13 @@ export function observeAttempts(
       sinceMs: known?.sinceMs ?? nowMs,
     })
   }
-  const alive = new Set(tasks.filter((task) => !isDead(task) || isDone(task)).map(slotKeyOf))
+  const cut = new Set(tasks.filter((task) => wasCut(task, service)))
+  const alive = new Set(
+    tasks.filter((task) => !(isDead(task) || cut.has(task)) || isDone(task)).map(slotKeyOf),
+  )
   const over = restartsForever(service)
     ? []
-    : ended.map(slotKeyOf).filter((place) => !alive.has(place))
+    : [...ended, ...cut].map(slotKeyOf).filter((place) => !alive.has(place))
   return {
     earlier,
     failures,
@@ -161,6 +164,13 @@ function trackFirstSeen(
 function restartsForever(service: Json): boolean {
   const restart = at(service, 'Spec', 'TaskTemplate', 'RestartPolicy')
   return textAt(restart, 'Condition') !== 'none' && numberAt(restart, 'MaxAttempts') === 0
+}
+
+/** Returns whether the managers have given the task up for good. On a lost node, it still seems to run. */
+function wasCut(task: Json, service: Json): boolean {
+  const condition = textAt(service, 'Spec', 'TaskTemplate', 'RestartPolicy', 'Condition')
+  const isGivenUp = desiredOf(task) === 'shutdown' && !hasFailed(task)
+  return condition === 'none' && numberAt(task, 'Slot') > 0 && isGivenUp
 }
 
 function hasFailed(task: Json): boolean {

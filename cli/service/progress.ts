@@ -169,9 +169,11 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
     isGlobal &&
     !LIVE_STATES.includes(desired(task)) &&
     (state(task) === 'shutdown' || resting.has(textAt(task, 'NodeID')))
+  const isReachable = (task: Json): boolean =>
+    textAt(task, 'NodeID') === '' || active.has(textAt(task, 'NodeID'))
   const holders = pickTaskPerSlot(
     tasks
-      .filter((task) => textAt(task, 'NodeID') === '' || active.has(textAt(task, 'NodeID')))
+      .filter((task) => isReachable(task) || (state(task) === 'complete' && isDone(task, service)))
       .filter((task) => !isLeft(task)),
     isGlobal,
   )

@@ -92,7 +92,7 @@ export async function watchService(
      * An optional callback that ends the wait early. If it returns true, the command reports
      * success regardless of the state of the tasks.
      */
-    readonly isOver?: (service: Json) => boolean
+    readonly isOver?: (service: Json, tasks: readonly Json[]) => boolean
     /** Returns the reason why the service can no longer reach its desired state, or undefined. */
     readonly findObstacle?: (service: Json) => string | undefined
     /** Whether the tasks restart without an update, so that the last update's status says nothing. */
@@ -110,7 +110,7 @@ export async function watchService(
     const sight = await look()
     if (sight !== undefined) {
       name = textAt(sight.service, 'Spec', 'Name') || wait.ref
-      if (wait.isOver?.(sight.service) === true) return { name, hasConverged: true }
+      if (wait.isOver?.(sight.service, sight.tasks) === true) return { name, hasConverged: true }
       const obstacle = wait.findObstacle?.(sight.service)
       if (obstacle !== undefined) throw new SwarmError('failed-precondition', obstacle)
       wait.onTasks?.(sight.tasks)

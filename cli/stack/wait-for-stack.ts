@@ -7,10 +7,12 @@
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { ChangeJson } from '../../rules/api/stacks.ts'
+import { extensionsOf } from '../../rules/docker/extensions.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { formatNextSteps } from '../service/canary-progress.ts'
 import { newWatch, unchangedWatch } from '../service/progress.ts'
+import { desiredOf, LIVE_STATES } from '../service/task-progress.ts'
 import { isStuckError, newDisplay, outlastOutage, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
 import { readLastLines } from './last-lines.ts'
@@ -64,6 +66,7 @@ export async function waitForStack(
     const name = change.Name
     let isBlocked = false
     let isPostponed = false
+    let isIdle = false
     const wait = {
       id: change.ID,
       ref: name,
@@ -71,10 +74,11 @@ export async function waitForStack(
       first: change.Action === 'none' || isRepeated ? unchangedWatch : newWatch,
       show: (progress: ReadonlyMap<string, string>, hasConverged: boolean) =>
         show(name, summaryOf(progress, hasConverged)),
-      isOver: (service: Json) => {
+      isOver: (service: Json, tasks: readonly Json[]) => {
         // A service that waits for a canary's version starts only after the user has promoted it.
         isPostponed = listAwaitedNames(service).some((each) => undecided.has(each))
-        return isPostponed || (isRollback && at(service, 'JobStatus') !== undefined)
+        isIdle = staysIdle(service, tasks, isRollback && change.Action === 'none')
+        return isPostponed || isIdle || (isRollback && at(service, 'JobStatus') !== undefined)
       },
       findObstacle: (service: Json) => {
         const other = listAwaitedNames(service).find((each) => failed.has(each))
@@ -87,7 +91,7 @@ export async function waitForStack(
       if (hasConverged && (await isOverruled?.())) return
       if (hasCanary) canaries.add(name)
       if (hasCanary || isPostponed) undecided.add(name)
-      else if (hasConverged) show(name, 'converged')
+      else if (hasConverged) show(name, isIdle ? 'does not run again' : 'converged')
       else if (ended.signal.reason === 'timeout') failures.push(`${name} did not converge in time`)
     } catch (error) {
       const written = isBlocked ? [] : await readLastLines(client, wait.id)
@@ -110,6 +114,14 @@ export async function waitForStack(
   const isInterrupted = ended.signal.reason === 'interrupt'
   if (isInterrupted) world.print(CONTINUING)
   return { isInterrupted }
+}
+
+/** Returns whether a rollback has left a one-time service as it is, so that its last run says nothing. */
+function staysIdle(service: Json, tasks: readonly Json[], isLeftOut: boolean): boolean {
+  if (tasks.some((task) => LIVE_STATES.includes(desiredOf(task)))) return false
+  const condition = textAt(service, 'Spec', 'TaskTemplate', 'RestartPolicy', 'Condition')
+  const hasRun = condition === 'none' && tasks.length > 0 && at(service, 'JobStatus') === undefined
+  return extensionsOf<'service'>(service).Spared === true || (isLeftOut && hasRun)
 }
 
 /**

@@ -75,6 +75,7 @@ export function endRevisions(view: View, name: string): readonly Change[] {
         services: [],
         specVersions: [],
         specAuthors: [],
+        sparedTasks: new Map(),
         history: [],
         files: [],
         lastSubpaths: listSubpaths(newest),

@@ -69,6 +69,8 @@ describe.each([
     ['that fails and would not be restarted', 'rejected', 'none'],
   ])('with start-first, a successor %s is retried after the delay', (_what, state, condition) => {
     const story = begin({ ...START_FIRST, task: { restart: { condition, delayMs: 5_000 } } }, 1)
+    // Until then, a task without restarts may be a migration.
+    story.advance(30_000)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
     story.report(story.wanted()[1], state)

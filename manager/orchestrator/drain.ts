@@ -11,6 +11,7 @@
  */
 
 import type { Service, Task } from '../../proto/gen/objects.ts'
+import { isRunningOnce, SERVES_MS } from '../model/history/one-time.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { toStable, type Version } from '../model/routes/canary.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
@@ -114,7 +115,11 @@ function reconcileVersion(round: Round, service: Service, version: Version): Key
     changes.push(...endSurplus(drain, staying))
     changes.push(...migrateSlot(drain, { slot, leaving, staying }))
     if (leaving.length === 0) continue
-    const untilMs = leaving.map((task) => getDeadlineMs(round.view, task))
+    const untilMs = leaving.flatMap((task) => [
+      getDeadlineMs(round.view, task),
+      // The task may then turn out to be a server.
+      isRunningOnce(round.view, task, round.now) ? task.runningClusterMs + SERVES_MS : 0,
+    ])
     const later = untilMs.filter((atMs) => atMs > round.now)
     nextMs = [...later, getRecheckMs(round, staying)].reduce(earlier, nextMs)
   }
@@ -173,6 +178,8 @@ function migrateSlot(
   const changes = [...endTasks(others, 'shutdown', round.now)]
   if (staying.some(isUp)) return [...changes, ...endTasks([best], 'shutdown', round.now)]
   const isOver = isDrainOver(round.view, best, round.now)
+  // A successor would repeat the run.
+  if (!isOver && staying.length === 0 && isRunningOnce(round.view, best, round.now)) return changes
   // The task's volume could not move, so the task first starts again where it was.
   if (!isUp(best) && !isOver && isResuming(round.view, best)) return changes
   if (isUp(best) && !isOver) {

@@ -334,7 +334,7 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 /**
  * Returns whether the task's replica is moving to another node. The task is then replaced
  * regardless of the restart policy. A replica is moving in five cases:
- * - The task's node is drained.
+ * - The task's node is drained, unless a one-time service is in the middle of its run.
  * - The task follows its volume. A job or a one-time service that has begun runs again only if its
  *   policy allows that.
  * - `enforcer.ts` evicted the task from its node, and the service limits its unavailable replicas.
@@ -349,7 +349,7 @@ function isBeingMoved(
   if (task.scheduled && isHeld(task) && loss !== 'ended') return true
   const isBegunJob = isJobTask(task) && compareTaskState(getState(task), 'starting') >= 0
   if (loss === 'volume' && !isBegunJob && !isRunningOnce(view, task, now)) return true
-  if (loss === 'drained' && isMovable(service)) return true
+  if (loss === 'drained' && isMovable(service)) return !isRunningOnce(view, task, now)
   if (wasEnforced(task) && service.spec?.disruptionBudget !== undefined) return true
   return tasks.some((other) => other !== task && isLeaving(view, service, other))
 }

@@ -9,7 +9,8 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isActive, isWanted } from '../../proto/task-state.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import { matchesConstraints, parseConstraints } from '../model/constraint.ts'
-import { rerunsInRollback } from '../model/history/one-time.ts'
+import { isOneTime, rerunsInRollback } from '../model/history/one-time.ts'
+import { describeCut, findUnfinishedRun, isSpared } from '../model/history/unfinished-run.ts'
 import { findServiceLogin } from '../model/logins/logins.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { listAttachments } from '../model/networks.ts'
@@ -74,6 +75,7 @@ export function findServiceProblems(facts: Facts): readonly Problem[] {
   const check = (service: Service): readonly Problem[] => {
     const tasks = [...view.tasks.by('service', service.id)]
     if (isJob(service)) return findStuckJob(context, service, tasks)
+    if (isSpared(service, tasks) && !context.effects.has(service.id)) return []
     return [...findFailedUpdate(context, service, tasks), ...findLack(context, service, tasks)]
   }
   const ofServices = suspects.flatMap(
@@ -124,6 +126,10 @@ function findLack(context: Context, service: Service, tasks: readonly Task[]): r
   const loop = findLoop(histories, wallMs)
   if (running >= desired && loop === undefined) return []
   const effect = effects.get(service.id)
+  const hasFinished =
+    histories.length >= desired &&
+    histories.every(([last]) => last && getState(last) === 'complete')
+  if (hasFinished && effect === undefined && isOneTime(service, tasks)) return []
   const problem: Problem = { ...newProblem(service, 'tasks'), ...(effect && { isOutage: true }) }
   const { name } = problem.subject
   const causeKey = service.routeFailure?.causeKey
@@ -142,6 +148,12 @@ function findLack(context: Context, service: Service, tasks: readonly Task[]): r
   if (volume?.key !== undefined)
     return [{ ...problem, title, cause: volume.text, follows, delayMs: DELAYS_MS.blocked }]
   if (blocked === undefined) {
+    const cut = findUnfinishedRun(service, tasks)
+    if (cut !== undefined) {
+      const fix = `check its data, and then run it again: tsswarm service update --force ${name}`
+      const cause = describeCut(view, cut)
+      return [{ ...problem, title, cause, fix, follows, delayMs: DELAYS_MS.failed }]
+    }
     // A service whose tasks end by themselves, and restart later or never, does what it should.
     const isDone = histories.some(([last, before]) =>
       [last, before].some((task) => task && getState(task) === 'complete'),

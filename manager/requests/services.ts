@@ -181,27 +181,10 @@ export function changeSpec(
   },
   context: HandlerContext,
 ): readonly Change[] {
-  const { service, registryAuthFrom = 0, canary = '' } = change
+  const { service, canary = '' } = change
   const keepsJob = change.keepsJob === true || isScheduled(service)
   const before = service.spec ?? emptyServiceSpec
-  const mounting = withFormerKept(before, change.spec, context.acceptedLosses)
-  const given = keepInheritedReach(before, withoutUnmounted(before, mounting), false)
-  checkServiceSpec(given)
-  checkVolumeOwners(view, service.spec, given)
-  const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
-  if (nameOfSpec(asked) !== nameOfSpec(before))
-    throw new SwarmError('unimplemented', 'renaming services is not supported')
-  checkScheduleKept(before, asked)
-  if (asked.mode?.kind !== before.mode?.kind)
-    throw new SwarmError('unimplemented', 'service mode change is not allowed')
-  const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
-  const complete = withRegistryAuth(keepReplicas(service, asked), stored)
-  const isOfStack = findStackName(service) !== undefined
-  const spec = withDefaultFence(
-    view,
-    before,
-    isOfStack ? keepEquivalent(before, complete) : complete,
-  )
+  const spec = completeSpec(view, change, context)
   const withCanary = (after: Service): Service => ({
     ...after,
     canary: chooseCanary(view, { before: service, after, asked: canary }),
@@ -217,10 +200,34 @@ export function changeSpec(
     keepsJob && isSameSpec(withoutBuild({ ...spec, volumes: before.volumes }), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
-    : nextJobStatus(asked, service.jobStatus, context.wallMs)
+    : nextJobStatus(spec, service.jobStatus, context.wallMs)
   const updated = { ...withSpec({ view, now: context.now }, service, spec), jobStatus }
   const object = withCanary({ ...updated, ...startOf(service, updated) })
   return [{ kind: 'update', table: 'services', object }]
+}
+
+/** Returns the spec that the change would store. Throws if the service cannot have it. */
+export function completeSpec(
+  view: View,
+  change: Parameters<typeof changeSpec>[1],
+  context: HandlerContext,
+): ServiceSpec {
+  const { service, registryAuthFrom = 0 } = change
+  const before = service.spec ?? emptyServiceSpec
+  const mounting = withFormerKept(before, change.spec, context.acceptedLosses)
+  const given = keepInheritedReach(before, withoutUnmounted(before, mounting), false)
+  checkServiceSpec(given)
+  checkVolumeOwners(view, service.spec, given)
+  const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
+  if (nameOfSpec(asked) !== nameOfSpec(before))
+    throw new SwarmError('unimplemented', 'renaming services is not supported')
+  checkScheduleKept(before, asked)
+  if (asked.mode?.kind !== before.mode?.kind)
+    throw new SwarmError('unimplemented', 'service mode change is not allowed')
+  const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
+  const complete = withRegistryAuth(keepReplicas(service, asked), stored)
+  const isOfStack = findStackName(service) !== undefined
+  return withDefaultFence(view, before, isOfStack ? keepEquivalent(before, complete) : complete)
 }
 
 /**

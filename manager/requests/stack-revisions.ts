@@ -25,7 +25,7 @@ import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
-import { isOneTime, runsAgain } from '../model/history/one-time.ts'
+import { isOneTime, lacksOnlyFiles, runsAgain } from '../model/history/one-time.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
@@ -122,7 +122,12 @@ export function addRevision(
     draft.apply(endRevisions(view, name))
     return
   }
+  // A rollback may change nothing but which file would run a one-time service.
+  const hasSpared = present.some(
+    ({ id, sparedTask }) => !isEqual(sparedTask, at.view.services.get(id)?.sparedTask),
+  )
   const isSame =
+    !(isRollback && hasSpared) &&
     current?.services.length === services.length &&
     services.every((spec, index) => isSameSpec(spec, current.services[index]))
   if (isSame) {
@@ -154,7 +159,10 @@ export function addRevision(
       .filter(({ id }) => view.services.get(id) === undefined)
       .map((each) => [nameOf(each), isOneTime(each, [...at.view.tasks.by('service', each.id)])]),
   )
-  const object = { ...stack, specVersions, hadFinished, history: [entry, ...kept] }
+  const sparedTasks = new Map(
+    present.flatMap((each) => (each.sparedTask ? [[nameOf(each), each.sparedTask] as const] : [])),
+  )
+  const object = { ...stack, specVersions, hadFinished, sparedTasks, history: [entry, ...kept] }
   const old = [
     ...revisions.filter((each) => !kept.some(({ number }) => number === each.revision)),
     ...listTombstones(view, name),
@@ -245,13 +253,16 @@ function registryOf(spec: ServiceSpec | undefined): string {
  * run together. Jobs get their old settings back but do not rerun. A job might be a database
  * migration, and rerunning an older version of it would be unsafe.
  */
-export function finishRollback(before: View, draft: Draft, { name, services }: Stack): void {
+export function finishRollback(before: View, draft: Draft, target: Stack): void {
+  const { name, services, sparedTasks } = target
   for (const service of listStackServices(draft.view, name)) {
     const known = before.services.get(service.id)
     const spec = services.find((each) => nameOfSpec(each) === nameOf(service))
     const jobStatus = known?.jobStatus ?? service.jobStatus
-    const sparedTask =
-      known && spec && runsAgain(before, known, spec) ? spec.task : service.sparedTask
+    const isLeft = known && spec && runsAgain(before, known, spec)
+    const own = lacksOnlyFiles(service) ? service.sparedTask : undefined
+    // The revision of an earlier rollback has the spec that stayed, and not the one that it restored.
+    const sparedTask = sparedTasks.get(nameOf(service)) ?? (isLeft ? spec.task : own)
     if (
       service.waitsFor.length === 0 &&
       jobStatus === service.jobStatus &&

@@ -35,10 +35,11 @@ import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
-import { resume } from '../model/history/one-time.ts'
+import { resume, withNextRun } from '../model/history/one-time.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
+import { findUnfinishedRun } from '../model/history/unfinished-run.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
@@ -48,6 +49,7 @@ import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { getSender, readFilesAuthor } from '../model/stack-settings/writers.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
+import { replacesTasks } from '../model/start-order.ts'
 import { listMissingVolumes } from '../model/volumes/external.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { listSwaps } from '../model/volumes/swaps.ts'
@@ -62,7 +64,7 @@ import { ConflictError } from './hidden-services.ts'
 import { withScaleOf } from './merge-spec.ts'
 import { handleNetworkCreate } from './networks.ts'
 import { putVersion } from './secrets.ts'
-import { changeSpec, createService, referToVersions } from './services.ts'
+import { changeSpec, completeSpec, createService, referToVersions } from './services.ts'
 import {
   addRevision,
   checkServiceList,
@@ -634,17 +636,36 @@ function deployService(
     const { changes, reply } = createService(others, { spec }, context)
     return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
   }
-  const newest = isRollback
-    ? spec
-    : keepInheritedReach(known.spec, keepFollowedImage(known, spec), true)
-  const asked = keepForceUpdate(known, keepDigest(known, newest))
-  const kept = isRollback ? asked : resume(known, asked)
+  const kept = isRollback
+    ? keepForceUpdate(known, keepDigest(known, spec))
+    : toDeployedSpec(view, others, { known, spec }, context)
   const keepsJob = !hasJobFailed(view, known)
   const canary = isRollback ? NO_CANARY : ''
   const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
   const changes = changeSpec(others, change, context)
   const action = changes.length === 0 ? 'none' : 'update'
   return { changes, outcome: outcomeOf('service', name, known.id, action) }
+}
+
+/** Returns a file's spec for an existing service. It decides whether a one-time service runs. */
+function toDeployedSpec(
+  view: View,
+  others: View,
+  { known, spec }: { readonly known: Service; readonly spec: ServiceSpec },
+  context: HandlerContext,
+): ServiceSpec {
+  const askOf = (service: Service): ServiceSpec => {
+    const newest = keepInheritedReach(service.spec, keepFollowedImage(service, spec), true)
+    return keepForceUpdate(service, keepDigest(service, newest))
+  }
+  const complete = (service: Service): ServiceSpec =>
+    completeSpec(others, { service, spec: askOf(service) }, context)
+  const asked = askOf(known)
+  if (known.sparedTask !== undefined) return resume(known, asked, complete)
+  const isRetry =
+    findUnfinishedRun(known, [...view.tasks.by('service', known.id)]) !== undefined &&
+    !replacesTasks(known, { ...known, spec: complete(known) })
+  return isRetry ? withNextRun(asked) : asked
 }
 
 /**

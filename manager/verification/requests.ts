@@ -54,7 +54,7 @@ export function withVerifications(
   before: View,
   { body: outer }: WriteRequest,
   { changes, reply }: Handled,
-  { now, wallMs }: HandlerContext,
+  { now, wallMs, isOfRewind }: HandlerContext,
 ): readonly Change[] {
   const body = outer?.kind === 'restricted' ? outer.restricted.request?.body : outer
   const request = body?.kind === 'stackDeploy' ? body.stackDeploy : undefined
@@ -79,7 +79,7 @@ export function withVerifications(
   const services = changed.flatMap((id) =>
     covered.has(id) ? [] : (draft.view.services.get(id) ?? []),
   )
-  const dismissed = (request ? older : []).flatMap(({ verification, ...stack }) =>
+  const dismissed = (request || isOfRewind ? older : []).flatMap(({ verification, ...stack }) =>
     verification?.rollbackRevision && !verification.isDismissed
       ? { ...stack, verification: { ...verification, isDismissed: true } }
       : [],

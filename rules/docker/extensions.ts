@@ -20,6 +20,7 @@ type Some<T> = { readonly [K in keyof T]?: T[K] | undefined }
 
 export type ServiceExtensions = Some<{
   WaitsFor: readonly { readonly Service: string; readonly Condition: string }[]
+  Spared: boolean
   Canary: CanaryJson
   Following: FollowingJson
   ScheduleStatus: ScheduleStatusJson

@@ -13,14 +13,18 @@ import { listReachable, stateOf } from '../checkpoints/sets.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.ts'
 import { awaitsCheckpoint, isWaiting, replacesTasks } from '../start-order.ts'
-import { getState } from '../task.ts'
+import { compareAge, getState } from '../task.ts'
 import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../update-status.ts'
+import { followsRun, isOneTime } from './one-time.ts'
 import { gatherEvidence, hasJobFailed, isOwnFailure, judgeTasks, type Moment } from './result.ts'
+import { describeCut, findUnfinishedRun, isSpared } from './unfinished-run.ts'
 
 /** A service without tasks looks finished, so the control loops get this long to create them. */
 const SETTLE_MS = 2 * SECOND_MS
 /** A service that does not run fails when nothing has moved for this long. */
 const START_MS = 10 * MINUTE_MS
+/** A deployment waits this long for the end of a one-time service. That outlasts a drain. */
+const RUN_MS = 120 * MINUTE_MS
 /** A new service often crashes once or twice until its database is up. */
 const FAILURES_MAX = 3
 /** A job without a limit of attempts may fail for this long, because it may wait for its database. */
@@ -139,6 +143,13 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   const { view, now } = at
   // A deployment only stores a scheduled job. Its last run may be that of an earlier commit.
   if (isScheduled(service)) return DONE
+  const tasks = [...view.tasks.by('service', service.id)]
+  const unfinished = findUnfinishedRun(service, tasks)
+  // Going back runs no one-time service, so it does not answer for an earlier run.
+  const isPast =
+    run.change !== 'deployment' &&
+    (unfinished?.desiredClusterMs ?? Infinity) <= run.startedClusterMs
+  if (isPast || isSpared(service, tasks)) return DONE
   const status = findCurrentStatus(service)
   const refusal = findRefusal(view, service)
   // A second rollback of one service would have no spec to return to.
@@ -152,7 +163,8 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   if (isWaiting(service)) return { kind: 'starting', text: 'waits for other services' }
   if (service.canary !== undefined) return judgeCanary(service.canary)
   if (isUnderWay(status)) return { kind: 'busy', text: 'is being updated' }
-  const tasks = [...view.tasks.by('service', service.id)]
+  if (unfinished !== undefined && !isOwnFailure(unfinished))
+    return { kind: 'failed', text: `was cut short: ${describeCut(view, unfinished)}` }
   const wanted = tasks.filter(({ desiredState }) => isWanted(desiredState))
   const reason = wanted.find((task) => task.status?.error)?.status?.error
   const starting: Finding = {
@@ -169,6 +181,8 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
     const isRunning = tasks.some((task) => getState(task) === 'running')
     return isRunning ? { kind: 'busy', text: 'is running' } : starting
   }
+  const runEndMs = run.change === 'deployment' ? getRunEndMs(service, tasks) : 0
+  if (now < runEndMs) return { kind: 'busy', text: 'is running', nextMs: runEndMs }
   const failures = listFailures(at, service, run).length
   const { steadyMs } = gatherEvidence(view, service)
   if (now >= steadyMs || wanted.length + failures === 0) return DONE
@@ -178,12 +192,23 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   return isHopeless ? newFailure(at, service, run, 'does not start') : starting
 }
 
+/** Returns until when the deployment waits for the end of a one-time service. It may have become a server. */
+function getRunEndMs(service: Service, tasks: readonly Task[]): number {
+  if (!isOneTime(service, []) || !isOneTime(service, tasks)) return 0
+  return tasks
+    .filter((task) => isWanted(task.desiredState) && getState(task) === 'running')
+    .filter((task) => followsRun(task, tasks))
+    .reduce((ms, task) => Math.max(ms, task.runningClusterMs + RUN_MS), 0)
+}
+
 function newFailure(at: Moment, service: Service, run: Verification, what: string): Finding {
   const status = findCurrentStatus(service)
   // A task that no node has taken has not ended, and only the update has counted it.
   const last =
     listFailures(at, service, run).at(-1) ?? at.view.tasks.get(status?.failedTaskIds.at(-1) ?? '')
-  const cause = last?.status?.error || status?.message
+  const newest = [...at.view.tasks.by('service', service.id)].sort(compareAge).at(-1)
+  const isCut = isJob(service) && newest !== undefined && getState(newest) !== 'complete'
+  const cause = last?.status?.error || (isCut ? describeCut(at.view, newest) : status?.message)
   return { kind: 'failed', text: cause ? `${what}: ${cause}` : what }
 }
 

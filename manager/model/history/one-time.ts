@@ -4,19 +4,19 @@
  */
 import { SECOND_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
-import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
+import { isWanted } from '../../../proto/task-state.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
 import { getReplicas } from '../autoscaling/replicas.ts'
 import { isJob, isScheduled } from '../mode.ts'
-import { withFormerKept } from '../mounts/kept-volumes.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { isSameSpec } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 
 /** A task that was stopped sooner has not shown that it is a server. */
-const SERVES_MS = 30 * SECOND_MS
+export const SERVES_MS: number = 30 * SECOND_MS
 
 /**
  * Returns whether the service's program ends by itself. Its own `tasks` decide. If they do not tell, a
@@ -33,7 +33,7 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
     task.runningClusterMs > 0 &&
     getState(task) !== 'failed' &&
     !wasInterrupted(task) &&
-    findPredecessor(task, tasks)?.status?.state !== 'complete'
+    !followsRun(task, tasks)
   if (own.some(serves) || isRouted(spec?.annotations?.labels) || spec?.endpoint?.ports[0])
     return false
   return condition === 'none' || tasks.some(isComplete)
@@ -50,12 +50,20 @@ export function isRunningOnce(view: View, task: Task, now: number): boolean {
   return isOneTime(service, isYoung ? tasks.filter(({ id }) => id !== task.id) : tasks)
 }
 
-/** Returns whether the task has ended as it should: with 0, in a slot whose last task ended by itself too. */
+/** Returns whether the task has ended as it should: with 0, in a slot where no server ran. */
 export function hasDoneItsWork(task: Task, slot: readonly Task[]): boolean {
   const before = findPredecessor(task, slot)
   const hadEnded =
     before !== undefined && ['complete', 'failed', 'rejected'].includes(getState(before))
-  return hadEnded && isComplete(task) && (task.spec?.restart?.condition ?? 'any') !== 'any'
+  const isRetry = slot.some(
+    ({ id, spec, desiredState, desiredClusterMs }) =>
+      id === task.replaces &&
+      spec?.restart?.condition === 'none' &&
+      !isWanted(desiredState) &&
+      desiredClusterMs < task.createdClusterMs,
+  )
+  const mayEnd = (task.spec?.restart?.condition ?? 'any') !== 'any'
+  return (hadEnded || isRetry) && isComplete(task) && mayEnd
 }
 
 /** Returns whether going back to this spec would run a one-time service again. */
@@ -77,16 +85,51 @@ export function rerunsInRollback(
 
 /**
  * Prepares the deployment of a service that a rollback has spared, as if that had restored its spec.
- * The restored spec does not run. Any other one does, even if the service still has it.
+ * The restored spec does not run. Any other one does, even if the service still has it. `complete`
+ * returns the spec that the deployment would store for a given service, because no file has the ids,
+ * digests, volumes and fences that the managers add.
  */
-export function resume({ sparedTask, spec: present }: Service, spec: ServiceSpec): ServiceSpec {
+export function resume(
+  service: Service,
+  spec: ServiceSpec,
+  complete: (service: Service) => ServiceSpec,
+): ServiceSpec {
+  const { sparedTask, spec: present = spec } = service
   if (sparedTask === undefined || spec.task === undefined) return spec
-  const { forceUpdate } = spec.task
-  const restored = { ...spec, task: { ...sparedTask, forceUpdate } }
-  // No file has the volumes and the fence that the managers have added.
-  const task = { ...spec.task, disconnect: spec.task.disconnect ?? sparedTask.disconnect }
-  if (isSameSpec(withFormerKept(restored, { ...spec, task }), restored)) return present ?? spec
-  return { ...spec, task: { ...spec.task, forceUpdate: forceUpdate + 1 } }
+  const restored = { ...spec, task: { ...sparedTask, forceUpdate: spec.task.forceUpdate } }
+  const { task = spec.task } = complete({ ...service, spec: restored })
+  // A finished task is not replaced for its placement.
+  const { placement, disconnect } = sparedTask
+  const asked = { ...task, placement, disconnect: task.disconnect ?? disconnect }
+  return isSameSpec({ ...spec, task: asked }, restored) ? present : withNextRun(spec)
+}
+
+/** Returns the spec with which the service runs again, although nothing else has changed. */
+export function withNextRun(spec: ServiceSpec): ServiceSpec {
+  const { task } = spec
+  return task ? { ...spec, task: { ...task, forceUpdate: task.forceUpdate + 1 } } : spec
+}
+
+/** Returns whether the service was spared nothing but new versions of its secrets and configs. */
+export function lacksOnlyFiles({ spec, sparedTask }: Service): boolean {
+  if (spec?.task === undefined || sparedTask === undefined) return false
+  const toBare = ({ container, ...task }: TaskSpec): ServiceSpec => ({
+    ...spec,
+    task: { ...task, container: container && { ...container, secrets: [], configs: [] } },
+  })
+  return isSameSpec(toBare(spec.task), toBare(sparedTask))
+}
+
+/** Returns whether the slot's last program has ended with 0. Tries that did not get there are skipped. */
+export function followsRun(task: Task, slot: readonly Task[]): boolean {
+  const before = findPredecessor(task, slot)
+  if (before === undefined) return false
+  return isComplete(before) || (isFinalFailure(before) && followsRun(before, slot))
+}
+
+/** A program that is restarted after a failure may well be a server. */
+function isFinalFailure(task: Task): boolean {
+  return ['failed', 'rejected'].includes(getState(task)) && task.spec?.restart?.condition === 'none'
 }
 
 function findPredecessor({ replaces }: Task, slot: readonly Task[]): Task | undefined {
@@ -95,9 +138,11 @@ function findPredecessor({ replaces }: Task, slot: readonly Task[]): Task | unde
 }
 
 function wasInterrupted(task: Task): boolean {
-  const { runningClusterMs, endedClusterMs } = task
-  const ranMs = runningClusterMs && endedClusterMs - runningClusterMs
-  return getState(task) === 'shutdown' && ranMs < SERVES_MS
+  const { runningClusterMs, endedClusterMs, desiredClusterMs, desiredState } = task
+  // A task on a lost node may never report its end.
+  const isLost = !isWanted(desiredState) && ['running', 'orphaned'].includes(getState(task))
+  const ranMs = runningClusterMs && (isLost ? desiredClusterMs : endedClusterMs) - runningClusterMs
+  return (isLost || getState(task) === 'shutdown') && ranMs < SERVES_MS
 }
 
 function isComplete(task: Task): boolean {

@@ -24,6 +24,8 @@ import { findStackName, listRevisions } from '../stacks.ts'
 import { isWaiting } from '../start-order.ts'
 import { getState, isOfOldIteration, wasEnforced } from '../task.ts'
 import { findCurrentStatus, findUpdateConfig, isPaused, isUnderWay } from '../update-status.ts'
+import { followsRun } from './one-time.ts'
+import { findUnfinishedRun } from './unfinished-run.ts'
 
 const TRIAL_MS = 10 * MINUTE_MS
 /** A failure is fresh for this long. Later, only what still fails counts against the revision. */
@@ -94,6 +96,7 @@ export function judgeTasks({ view, now }: Moment, service: Service): RevisionRes
   // A deployment only stores a scheduled job. Its runs have results of their own.
   if (isScheduled(service)) return 'succeeded'
   if (isJob(service)) return judgeJob(view, service)
+  if (wasCutShort(view, service)) return 'failed'
   if (service.trial?.result === 'succeeded') return 'succeeded'
   const { hasFailures, steadyMs, hasStarted } = gatherEvidence(view, service)
   if (now >= steadyMs) return 'succeeded'
@@ -101,6 +104,14 @@ export function judgeTasks({ view, now }: Moment, service: Service): RevisionRes
   const status = findCurrentStatus(service)
   const isOver = status === undefined ? hasStarted : !isUnderWay(status) && !isPaused(status)
   return isOver ? 'succeeded' : 'unfinished'
+}
+
+/** The late loss of what may be a server says nothing about its version. */
+function wasCutShort(view: View, service: Service): boolean {
+  const tasks = [...view.tasks.by('service', service.id)]
+  const last = findUnfinishedRun(service, tasks)
+  if (last === undefined || isOwnFailure(last)) return false
+  return last.desiredClusterMs < last.createdClusterMs + TRIAL_MS || followsRun(last, tasks)
 }
 
 /** Returns what speaks for and against the current version of a service that is not a job. */

@@ -5,6 +5,7 @@ import { emptyPlacement, emptyTaskSpec } from '../../../proto/gen/specs.ts'
 import { nameOf } from '../../../proto/object-name.ts'
 import { isTerminal, isWanted } from '../../../proto/task-state.ts'
 import { matchesConstraints, parseConstraint } from '../constraint.ts'
+import { findUnfinishedRun } from '../history/unfinished-run.ts'
 import { canServe } from '../images/holders.ts'
 import { isGlobal, isJob, isScheduled } from '../mode.ts'
 import { listTiedFolders } from '../mounts/host-folders.ts'
@@ -63,6 +64,7 @@ function findIdleness({ service, tasks }: Subject): string | undefined {
   const mode = service.spec?.mode
   if (isJob(service)) return isScheduled(service) ? undefined : 'a job, runs once'
   if (mode?.kind === 'replicated' && mode.replicated.replicas === 0) return 'has no replicas'
+  if (findUnfinishedRun(service, tasks) !== undefined) return 'has not finished'
   const isOver =
     tasks.some((task) => getState(task) === 'complete') &&
     tasks.every((task) => isTerminal(getState(task)) || !isWanted(task.desiredState))

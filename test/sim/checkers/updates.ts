@@ -269,7 +269,13 @@ function* checkCounted({ before, after }: Step, { before: was, after: task }: Ta
     [last && stateOf(last), after.tasks.get(task.replaces)?.status?.state].some((state) =>
       ['complete', 'failed', 'rejected'].includes(state ?? ''),
     )
-  if (isOneTime && stateOf(task) === 'complete') return
+  // A run that was cut short had been given up before the update began.
+  const isRetry =
+    last?.spec?.restart?.condition === 'none' &&
+    last.desiredState === 'shutdown' &&
+    last.desiredClusterMs < task.createdClusterMs &&
+    (task.spec?.restart?.condition ?? 'any') !== 'any'
+  if ((isOneTime || isRetry) && stateOf(task) === 'complete') return
   if (runningClusterMs > 0 && endedClusterMs - runningClusterMs > monitorOf(configOf(service)))
     return
   if (service.updateStatus?.failedTaskIds.includes(task.id) !== true)
