@@ -380,6 +380,138 @@ test('without the revision of a point, the advice has the command with its id', 
   )
 })
 
+test('the advice for a lost revision starts no task on data of another time', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  const stackRemove = { name: 'shop', expectedRevision: undefined }
+  swarm.send({ kind: 'stackRemove', stackRemove })
+  swarm.pass(MINUTE_MS)
+  deploy(swarm, 'v2')
+  const atWallMs = getDeployedWallMs(swarm.view, 'shop')
+  swarm.starts.length = 0
+
+  await expect(plan(swarm)).rejects.toThrow(/'tsswarm stack rm shop'.*volume restore.*deploy/)
+  swarm.send({ kind: 'stackRemove', stackRemove })
+  swarm.pass(MINUTE_MS)
+  swarm.rewind(atWallMs, 'data')
+  swarm.pass(MINUTE_MS)
+  deploy(swarm, 'v1')
+
+  expect(swarm.starts).toEqual(['db v1 on v1'])
+})
+
+const APART = { db: {}, web: { mounts: ['files'] } }
+
+/** Only the home of `files` has its newest point, and is down. */
+function newSwarmWithHomeDown() {
+  const swarm = new CheckpointSwarm().protect().open(APART)
+  swarm.move('n3', 'files')
+  swarm.pass(10 * MINUTE_MS)
+  const sharedId = swarm.state().points.at(-1)?.id
+  const files = swarm.volume('files')
+  swarm.take()
+  swarm.pass(10 * SECOND_MS)
+  const points = swarm
+    .state('files')
+    .points.map((each) => (each.cause === 'request' ? { ...each, nodeIds: ['n3'] } : each))
+  const object = { ...withState(swarm.volume('files'), { points }), mirror: undefined }
+  swarm.write([{ kind: 'update', table: 'volumes', object }])
+  const home = swarm.getNode(files.nodeId)
+  swarm.setNode({ ...home, status: home.status && { ...home.status, state: 'down' } })
+  const { view, wallMs } = swarm
+  const backend = { listBackups: async () => ({ backups: [] }) } as unknown as Backend
+  const ask = (Point = new Date(wallMs).toISOString(), accepted: readonly string[] = []) =>
+    planRewind(backend, { view, wallMs }, getSubject(view, 'stack', 'shop'), { Point }, accepted)
+  return { swarm, sharedId, ask }
+}
+
+test('a time skips a point on a node that is down only if the user accepts that', async () => {
+  const { sharedId, ask } = newSwarmWithHomeDown()
+
+  await expect(ask()).rejects.toThrow(
+    /volume files has a newer checkpoint of .* only on n3, which is not up.*--accept-loss files$/,
+  )
+  expect((await ask(undefined, ['files'])).Request.Sources).toMatchObject([
+    { Checkpoint: sharedId },
+    { Checkpoint: sharedId },
+  ])
+})
+
+test('present data that cannot be saved needs consent, and is not said to be saved', async () => {
+  const { sharedId, ask } = newSwarmWithHomeDown()
+
+  await expect(ask(sharedId)).rejects.toThrow(
+    /^the present data of volume files cannot be saved first, because its home n3 is not up.*--accept-loss files$/,
+  )
+  expect((await ask(sharedId, ['files'])).Effects.slice(-2)).toEqual([
+    expect.stringContaining('The present data of data is saved first'),
+    expect.stringContaining('The present data of files cannot be saved'),
+  ])
+})
+
+test('an undo that would leave a volume in another time needs consent', async () => {
+  const swarm = new CheckpointSwarm().protect().open(APART)
+  deploy(swarm, 'v2', APART)
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+  const Point = swarm.state().outcomes.at(-1)?.undoId
+  const points = swarm.state('files').points.filter(({ id }) => id !== Point)
+  const object = withState(swarm.volume('files'), { points })
+  swarm.write([{ kind: 'update', table: 'volumes', object }])
+
+  await expect(plan(swarm, { Point })).rejects.toThrow(
+    /keep its present data.*--accept-loss files$/,
+  )
+  expect(await plan(swarm, { Point }, [], ['files'])).toMatchObject({ Left: ['files'] })
+})
+
+test('a volume of that revision with no point that early stays only with consent', async () => {
+  const swarm = new CheckpointSwarm().protect().open(APART)
+  deploy(swarm, 'v2', APART)
+  const points = swarm
+    .state()
+    .points.map((each) => ({ ...each, origin: each.origin && { ...each.origin, volumeIds: [] } }))
+  const objects = [
+    withState(swarm.volume(), { points }),
+    withState(swarm.volume('files'), { points: [] }),
+  ]
+  swarm.write(objects.map((object) => ({ kind: 'update', table: 'volumes', object })))
+
+  await expect(plan(swarm)).rejects.toThrow(/keep its present data.*--accept-loss files$/)
+})
+
+test('a volume that the undone deployment has added needs no consent, either way', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2', APART)
+
+  expect(await plan(swarm)).toMatchObject({ Left: ['files'] })
+  const body = swarm.planRewind()
+  if (body?.kind !== 'checkpointChange' || body.checkpointChange.action?.kind !== 'rewind')
+    throw new Error('no rewind')
+  const { rewind } = body.checkpointChange.action
+  const sources = rewind.sources.filter(({ volume }) => volume === 'data')
+  const action = { kind: 'rewind', rewind: { ...rewind, sources } } as const
+  swarm.send({ ...body, checkpointChange: { ...body.checkpointChange, action } })
+  swarm.pass(MINUTE_MS)
+
+  const Point = swarm.state().outcomes.at(-1)?.undoId
+  expect(await plan(swarm, { Point })).toMatchObject({ Revision: 2, Left: ['files'] })
+})
+
+test('each rewind in place begins a series of backups, so retention spares the earlier ones', () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2')
+  const { epoch } = swarm.volume()
+
+  for (const _ of [1, 2]) {
+    const before = swarm.volume().backups?.series ?? 0
+    swarm.rewind()
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.volume().backups?.series).toBeGreaterThan(before)
+  }
+  expect(swarm.volume().epoch).toBe(epoch)
+})
+
 test('the question names a job that does not come back', async () => {
   const swarm = new CheckpointSwarm()
     .protect()

@@ -29,6 +29,7 @@ import {
   isOneInstant,
   type Target,
 } from './choice.ts'
+import { canSave, chooseDespiteOutages, findStayingLoss, isIdleSince } from './losses.ts'
 import {
   backupsOf,
   type Listings,
@@ -66,11 +67,11 @@ export async function planRewind(
   const supply = { view, volumes: undo?.saved ?? volumes, listings: new Map(), accepted }
   const isSettled =
     known &&
-    accepted.length === 0 &&
+    (accepted.length === 0 || kind === 'volume') &&
     isFinalChoice(choosePoints(supply, known), supply.volumes, known)
   const listings: Listings = await listBackups(backend, isSettled ? [] : supply.volumes)
   const target = known ?? getBackupTarget(view, subject, listings, wish.Point ?? '')
-  const { choices, losses } = choosePoints({ ...supply, listings }, target)
+  const { choices, losses } = chooseDespiteOutages({ ...supply, listings }, target)
   const left = volumes.filter((volume) => !choices.some((each) => each.volume === volume))
   const unread = left
     .map((each) => listings.get(each.name))
@@ -82,9 +83,17 @@ export async function planRewind(
       `${kind} ${name} has no checkpoint or backup from before ${formatSecond(target.at.wallMs)}: see 'tsswarm ${kind} timeline ${name}'`,
       'failed-precondition',
     )
-  checkLosses(losses, accepted)
-  for (const choice of choices) checkBackup(subject, listings, choice)
   const Revision = kind === 'stack' ? findCode(view, name, first.point) : undefined
+  const revisions = listRevisions(view, name)
+  const { services = [] } = revisions.find(({ revision }) => revision === Revision) ?? {}
+  // A volume that nothing has used since a rewind still has the data that the undo needs.
+  const isLastChange = undo && (revisions[0]?.revision ?? 0) <= (Revision ?? 0) + 1
+  const staying = left
+    .filter((each) => !losses.some(({ volume }) => volume === each.name))
+    .filter((each) => !(isLastChange && isIdleSince(each, first.point)))
+    .flatMap((each) => findStayingLoss(each, first.point, services) ?? [])
+  checkLosses([...losses, ...staying], accepted)
+  for (const choice of choices) checkBackup(subject, listings, choice)
   if (kind === 'stack' && Revision === undefined)
     throw refusal(describeLostRevision(name, choices.map(formatRestore)), 'failed-precondition')
   if ((wish.Revision ?? Revision) !== Revision)
@@ -115,7 +124,7 @@ export async function planRewind(
     Effects: [
       describeServices(view, subject, Revision),
       ...choices.map((each) => describeChoice(view, each, wallMs)),
-      describeUndo(view, choices),
+      ...describeUndo(view, choices),
     ],
     Warnings: [
       ...listTroubles(listings),
@@ -240,12 +249,19 @@ function describeChoice(view: View, { volume, point }: Choice, nowMs: number): s
   return `Volume ${volume.name} goes back to its ${describePoint(point)}. ${loss}.`
 }
 
-function describeUndo(view: View, choices: readonly Choice[]): string {
-  const unsaved = choices.filter(({ volume }) => getMethod(view, volume) === 'none')
-  if (unsaved.length === 0)
-    return `The present data of ${choices.map(({ volume }) => volume.name).join(', ')} is saved first. If the disks have room, this can be undone for two days.`
-  const names = unsaved.map(({ volume }) => volume.name).join(', ')
-  return `The present data of ${names} is kept aside, and 'tsswarm volume status' shows it.`
+function describeUndo(view: View, choices: readonly Choice[]): readonly string[] {
+  const { saved, kept, unsaved } = Object.groupBy(choices, ({ volume }) => {
+    if (!canSave(view, volume)) return 'unsaved'
+    return getMethod(view, volume) === 'none' ? 'kept' : 'saved'
+  })
+  const say = (some: readonly Choice[] | undefined, text: string): readonly string[] =>
+    some ? [`The present data of ${some.map(({ volume }) => volume.name).join(', ')} ${text}`] : []
+  const undo = kept || unsaved ? '' : ' If the disks have room, this can be undone for two days.'
+  return [
+    ...say(saved, `is saved first.${undo}`),
+    ...say(kept, "is kept aside, and 'tsswarm volume status' shows it."),
+    ...say(unsaved, 'cannot be saved, so no undo returns it.'),
+  ]
 }
 
 function warnOfGrowth({ volume, point }: Choice): readonly string[] {

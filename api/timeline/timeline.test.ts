@@ -128,7 +128,11 @@ test('an undo takes no older point for a volume that it has not saved', async ()
   ]
   world.backend.commit(objects.map((object) => ({ kind: 'update', table: 'volumes', object })))
 
-  const plan = await world.succeed(`POST ${API}/stacks/shop/rewind/plan`, { Point: idAt(15) })
+  const view = world.backend.store.view()
+  const at = { view, wallMs: startMs + 60 * MINUTE_MS }
+  const subject = getSubject(view, 'stack', 'shop')
+
+  const plan = await planRewind(world.backend, at, subject, { Point: idAt(15) }, ['shop_files'])
 
   expect(plan).toMatchObject({
     Request: { Sources: [{ Volume: 'shop_db' }] },

@@ -37,7 +37,7 @@ function saved(part: Partial<BackupStatus> = {}): Part {
   return { backups: { ...emptyBackupStatus, ...times, count: 7, checkedWallMs: 1, ...part } }
 }
 
-const BARE = '1 volume has no second copy or backup'
+const BARE = '1 volume has no second copy or safe backup'
 const WEEK = '7 backups, the oldest from 6 days ago'
 const PROMOTE =
   'you lose at most 5s of writes; you must recover the managers, and promote the standby on beta'
@@ -45,7 +45,7 @@ const RESTORE = 'you lose at most 1h of writes; you must restore the backup'
 
 test.each<[string, Part, string, string, string]>([
   ['nothing', {}, 'you lose all data', 'no backup', BARE],
-  ['a standby', STANDBY, PROMOTE, 'no backup', '1 volume has no backup'],
+  ['a standby', STANDBY, PROMOTE, 'no backup', '1 volume has no safe backup'],
   ['backups', saved(), RESTORE, WEEK, ''],
   [
     'backups at a former destination',

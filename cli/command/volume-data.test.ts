@@ -214,7 +214,7 @@ describe('move', () => {
         'Use `tsswarm volume status data` to check progress.',
       ])
       expect(at(await getStatus(), 'State')).toBe('moving')
-      expect(await succeed('volume cancel data')).toContain('was cancelled')
+      expect(await succeed('volume cancel data')).toContain('The move was cancelled')
       expect(await getStatus()).toMatchObject({ State: 'ready', Home: { Node: 'beta' } })
     }
   })

@@ -14,9 +14,9 @@ const SHOWN_MAX = 20
 const ORDER: readonly string[] = ['partial', 'none', 'unknown', 'standby', 'backup', 'both']
 const GAPS: ReadonlyMap<string, string> = new Map([
   ['partial', 'a mount that misses data'],
-  ['none', 'no second copy or backup'],
+  ['none', 'no second copy or safe backup'],
   ['unknown', 'unknown protection'],
-  ['standby', 'no backup'],
+  ['standby', 'no safe backup'],
 ])
 
 export function listOutlookLines(volume: JudgedVolume): readonly (readonly [string, string])[] {
@@ -72,7 +72,7 @@ export function formatOutlooks(
   ].join('\n')
 }
 
-/** Returns texts such as `2 volumes have no backup`. */
+/** Returns texts such as `2 volumes have no safe backup`. A backup on the volume's own disk is not safe. */
 export function listGaps(volumes: readonly JudgedVolume[]): readonly string[] {
   return [...GAPS].flatMap(([protection, gap]) => {
     const count = volumes.filter((volume) => protectionOf(volume) === protection).length

@@ -1,7 +1,7 @@
 /** The commands that send one request about a volume. `wait.ts` follows the operation. */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
-import type { PlaceJson } from '../../rules/api/volume-status.ts'
+import type { PlaceJson, VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
 import { confirmLoss, confirmVolumeLoss } from '../confirm.ts'
 import { mayReplace } from '../loss-flag.ts'
@@ -67,7 +67,9 @@ async function restoreAt(given: Invocation, source: string, name: string): Promi
       `add --as NAME to get a copy beside volume ${source}, or --replace to return the volume itself`,
     )
   if (name === source) return goBack(given, subject)
-  const { Sources, AsOf } = (await planRewind(given, subject)).Request
+  // A copy takes nothing from its source, so no loss of that volume can stop it.
+  const client = given.client.accepting([source])
+  const { Sources, AsOf } = (await planRewind({ ...given, client }, subject)).Request
   const { Checkpoint, Backup } = Sources[0] ?? {}
   if (!flags.has('quiet'))
     world.warn(`This copies the data that volume ${source} had at ${AsOf.replace(/\.\d+Z$/, 'Z')}.`)
@@ -114,9 +116,19 @@ export async function cancel(given: Invocation): Promise<void> {
   // A rewind is no operation, and may have changed the data already.
   const hasEnded = id !== '' && !flags.has('detach') && (await waitForEnd(given, id))
   const text = hasEnded
-    ? `The operation was cancelled, and volume ${name} is as it was.`
+    ? describeCancelled(name, id, await findVolume(given.client, name))
     : `The operation on volume ${name} is being cancelled.`
   report(given, { Name: name, ID: id }, text)
+}
+
+/** The user may have meant an earlier operation, so the text names the one that has ended. */
+function describeCancelled(name: string, id: string, volume: VolumeStatus | undefined): string {
+  const outcome = volume?.Outcomes.find(({ ID }) => ID === id)
+  const kind = outcome?.Kind ?? 'operation'
+  const noun = { promote: 'promotion', adopt: 'adoption' }[kind as string] ?? kind
+  return outcome && !outcome.Error
+    ? `The ${noun} of volume ${name} had finished before it could be cancelled.`
+    : `The ${noun} was cancelled, and has not changed volume ${name}.`
 }
 
 export async function discard(given: Invocation): Promise<void> {

@@ -19,6 +19,7 @@ import { findObstacle, getMethod, stateOf, withState } from '../model/checkpoint
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { isJobTask } from '../model/task.ts'
+import { withSeriesInPlace } from '../model/volumes/backup-series.ts'
 import { withOutdatedBackups, withOwedBackup } from '../model/volumes/backups.ts'
 import { listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
 import { endTasks } from '../orchestrator/slots.ts'
@@ -295,5 +296,6 @@ function withEnd(moment: Moment, volume: SwarmVolume, error: string): SwarmVolum
   if (!hasBegun) return ended
   // Until the next checkpoint and the next backup, the newest ones have the data that was given up.
   const due = withState(ended, { nextMs: now + RESUME_MS })
-  return rewind.isInPlace ? withOwedBackup(withOutdatedBackups(due), wallMs) : due
+  if (!rewind.isInPlace) return due
+  return withOwedBackup(withSeriesInPlace(withOutdatedBackups(due)), wallMs)
 }

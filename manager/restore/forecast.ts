@@ -214,7 +214,20 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
   const { spec } = getCluster(before)
   const about = (names: readonly string[], text: string): string | false =>
     names.length > 0 && `${text}: ${[...new Set(names)].toSorted().join(', ')}`
+  const stacksWith = (...fates: readonly Fate<'volumes'>['fate'][]): readonly string[] =>
+    homed
+      .filter((each) => each.users[0] && fates.includes(describeVolume(situation, each).fate))
+      .flatMap((each) => findVolumeStack(each) ?? [])
+  const surviving = stacksWith('stays', 'standby')
   const warnings = [
+    about(
+      surviving,
+      'these stacks keep data that is newer than their services, so repeat any deployment since the backup',
+    ),
+    about(
+      stacksWith('backup').filter((stack) => surviving.includes(stack)),
+      'these stacks get backups beside data that has survived, so their volumes are not from one instant',
+    ),
     about(
       services.flatMap((service) => listUnsavedMounts(view, service)),
       'these mounts have no backups, and hold only what each host has',

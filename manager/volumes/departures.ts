@@ -6,12 +6,14 @@ import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { nameOf } from '../../proto/object-name.ts'
 import type { Loss } from '../../rules/data/accepted-losses.ts'
+import { hasReason } from '../../rules/reasons/codes.ts'
 import { hasDifference } from '../model/damage/difference.ts'
 import { listTiedServices } from '../model/mounts/host-folders.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
-import { isDiscarded } from '../model/volumes/copies.ts'
+import { getExpiryMs, isDiscarded, listAdoptableCopies } from '../model/volumes/copies.ts'
+import { formatAdoption } from '../model/volumes/doubt.ts'
 import {
   findNodeVolume,
   findVolume,
@@ -114,7 +116,23 @@ export function listRemovalLosses(view: View, node: Node): readonly Loss[] {
       ? `${nameOf(service)} would start on another node without its files in ${path}`
       : undefined,
   )
-  return [...homed, ...others, ...differing, ...folders]
+  return [...homed, ...others, ...listKeptLosses(view, node), ...differing, ...folders]
+}
+
+/** A restore of the swarm has given up all nodes that the user did not name as survivors. */
+function listKeptLosses(view: View, node: Node): readonly Loss[] {
+  if (hasReason(node.status, 'restored')) return []
+  return [...view.volumes.list()]
+    .filter(({ isForgotten, settings }) => !isForgotten && !settings?.perNode)
+    .flatMap((volume) =>
+      listAdoptableCopies(view, volume)
+        .filter((copy) => copy.nodeId === node.id && copy.reason === 'diverged')
+        .filter((copy) => !copy.isNewer && getExpiryMs(copy) === undefined)
+        .map((copy) => ({
+          volume: volume.name,
+          text: `node ${nameOfNode(node)} keeps copy ${copy.epoch} of volume ${volume.name}, which may hold writes that no other copy has (${formatAdoption(view, volume, copy)} switches to it)`,
+        })),
+    )
 }
 
 /** The path of a host's folder stands in for the name of a volume. */

@@ -161,7 +161,7 @@ describe.each([{ standbys: 1 }, { mirrors: 1 }])('a late first copy with %o', (s
     const swarm = withSilentStandby()
     swarm.turn('n1', 'down')
     swarm.adopt('n3', 'empty')
-    if (fate === 'removed') swarm.removeNode('n1')
+    if (fate === 'removed') swarm.accepting('data').removeNode('n1')
 
     swarm.comeBack('n2', 'standby', 1)
 

@@ -48,7 +48,7 @@ function Unprotected() {
     ({ Outlook }) => Outlook?.Protection === 'none',
   )
   if (length === 0) return undefined
-  return html`<a href=${href('volumes')}>But ${plural(length, 'volume')} ${length === 1 ? 'has' : 'have'} no second copy or backup.</a>`
+  return html`<a href=${href('volumes')}>But ${plural(length, 'volume')} ${length === 1 ? 'has' : 'have'} no second copy or safe backup.</a>`
 }
 
 /** Returns the problems that pass the test, including consequences. @param {(problem: ProblemText) => boolean} test */

@@ -6,7 +6,9 @@ import type { BackupFacts, StackTerms } from '../../../proto/gen/backups.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import type { View } from '../../store/view.ts'
+import { listSet } from '../checkpoints/sets.ts'
 import { listRevisions, listStackServices } from '../stacks.ts'
+import { isHomeLost } from '../volumes/homes.ts'
 import { digestCode, findRevisionOf, findVolumeStack, getCode } from './code.ts'
 import { listPartners, namePartners } from './sets.ts'
 
@@ -52,7 +54,32 @@ export function findMisfit(view: View, volume: SwarmVolume, made: Made): string 
 export function awaitsPairing(view: View, volume: SwarmVolume): boolean {
   const { kind, cause, isStepDone, facts } = volume.operation ?? {}
   if (kind !== 'restore' || cause !== 'lost-home' || !isStepDone || !facts) return false
-  return !facts.returnedRevision && !facts.misfit && findMisfit(view, volume, facts) !== undefined
+  return !facts.returnedRevision && !facts.misfit && findFlaw(view, volume, facts) !== undefined
+}
+
+/**
+ * Returns why a fetched backup may not fit its stack. Data that has survived is newer than any backup,
+ * and nobody knows which revision has written it.
+ */
+export function findFlaw(view: View, volume: SwarmVolume, made: Made): string | undefined {
+  const stack = findVolumeStack(volume)
+  const others = stack === undefined ? [] : listSet(view, stack)
+  const names = others
+    .filter((each) => each.id !== volume.id && hasSurvived(view, each))
+    .map(({ name }) => name)
+  const mix =
+    names.length > 0 &&
+    `it is older than the data that has survived in ${names.join(', ')}, which a later revision may have written ('tsswarm stack rollback --with-data --at TIME ${stack}' returns them to one instant)`
+  return [findMisfit(view, volume, made), mix].filter(Boolean).join(', and ') || undefined
+}
+
+/** Returns whether a volume that is in use goes on with a copy from before the restore of the swarm. */
+function hasSurvived(view: View, volume: SwarmVolume): boolean {
+  const { users, outcomes, operation, lostEpochsAfter, isRestoreDue } = volume
+  const kinds = [...outcomes, operation].flatMap((each) => (each && !each.error ? each.kind : []))
+  if (users.length === 0 || kinds.includes('restore')) return false
+  if (kinds.includes('adopt') || kinds.includes('promote')) return true
+  return lostEpochsAfter > 0 && !isRestoreDue && !isHomeLost(view, volume)
 }
 
 /** Returns when the stack's present code took the place of other code, or 0. */

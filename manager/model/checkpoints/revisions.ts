@@ -93,5 +93,5 @@ export function describeLostRevision(
   stack: string,
   commands: readonly string[] = ['tsswarm volume restore VOLUME --at POINT --replace'],
 ): string {
-  return `stack ${stack} has no stored revision from that time: return its volumes with '${commands.join("' and '")}', and deploy the Compose file of that time; 'tsswarm volume timeline VOLUME' lists the points`
+  return `stack ${stack} has no stored revision from that time: stop it with 'tsswarm stack rm ${stack}', which keeps its volumes, return them with '${commands.join("' and '")}', and then deploy the Compose file of that time; 'tsswarm volume timeline VOLUME' lists the points`
 }

@@ -29,6 +29,14 @@ export function withNewSeries(volume: SwarmVolume, isContinued: boolean): SwarmV
   return { ...volume, backups: { ...backups, series, isContinued } }
 }
 
+/** Begins a series for a volume whose data was replaced within its copy. The series uses up an epoch. */
+export function withSeriesInPlace(volume: SwarmVolume): SwarmVolume {
+  const { backups } = volume
+  const series = volume.lastEpoch + 1
+  if (backups === undefined) return volume
+  return { ...volume, lastEpoch: series, backups: { ...backups, series, isContinued: true } }
+}
+
 /** Returns the retention for the backup under way, unless it could remove the last good backups. */
 export function findRetention(volume: SwarmVolume): BackupRetention | undefined {
   const { checkError, checkObstacle, owedWallMs } = volume.backups ?? emptyBackupStatus

@@ -6,6 +6,7 @@ import { volumeNode } from '../../../test/volume-swarm.ts'
 import { listVolumeProblems } from '../../model/volumes/problems.ts'
 import { forecastRestore } from '../../restore/forecast.ts'
 import { sortOldNodes } from '../../restore/old-nodes.ts'
+import { listRestoreChanges } from '../../restore/restored-state.ts'
 
 const SHOP = { db: {}, web: { mounts: ['files'] } }
 const NAMES = ['data', 'files']
@@ -119,6 +120,30 @@ describe('a restore of the swarm', () => {
       expect(problems).toContain('stack shop went back to revision 1')
     },
   )
+
+  test('names a backup that is older than the data which its partner has kept', () => {
+    const swarm = open()
+    swarm.move('n3', 'files')
+    swarm.pass(10 * MINUTE_MS)
+    const object = { ...swarm.volume('files'), mirror: undefined, standbys: [] }
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+    const { view, wallMs } = swarm
+    const host = volumeNode('new', { backupSets: true })
+    const old = sortOldNodes(view, host, ['n1'])
+    const { warnings } = forecastRestore(view, { host, old, wallMs, missingImages: [] })
+
+    swarm.changeLeader()
+    swarm.write(listRestoreChanges(view, host, old, wallMs))
+    swarm.put(volumeNode('n1', { mirrors: true }))
+    swarm.pass(5 * MINUTE_MS)
+
+    const found = listVolumeProblems(swarm.view, swarm.volume('files'), swarm.wallMs)
+    expect(found.map(({ message }) => message).join()).toMatch(
+      /volume files may not fit .* older than the data that has survived in data/,
+    )
+    expect(warnings.join('\n')).toMatch(/newer than their services.*: shop$/m)
+    expect(warnings.join('\n')).toMatch(/not from one instant: shop$/m)
+  })
 
   test('says in its forecast that the stack goes back', () => {
     const swarm = open()

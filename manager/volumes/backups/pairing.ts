@@ -7,7 +7,7 @@ import { SECOND_MS } from '../../../lib/clock.ts'
 import type { BackupFacts } from '../../../proto/gen/backups.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { findRevisionOf, findVolumeStack } from '../../model/backups/code.ts'
-import { awaitsPairing, findMisfit, findRestored } from '../../model/backups/pairing.ts'
+import { awaitsPairing, findFlaw, findRestored } from '../../model/backups/pairing.ts'
 import { listSet } from '../../model/checkpoints/sets.ts'
 import { NOTHING, newReconciler } from '../../orchestrator/reconciler.ts'
 import type { Change } from '../../store/change.ts'
@@ -63,7 +63,7 @@ function pair(round: Round, { stack, used, volumes }: Case, rollBack: RollBack):
       const object = { ...volume, operation: { ...operation, facts } }
       return { kind: 'update', table: 'volumes', object }
     })
-  // Data that has survived is as new as the services. Data that is still missing comes later, and is judged then.
+  // Data that has survived is at least as new as the services. Data that is still missing comes later, and is judged then.
   const made = used
     .filter((each) => findRestored(each) ?? !each.isRestoreDue)
     .map(findRestored)
@@ -74,5 +74,5 @@ function pair(round: Round, { stack, used, volumes }: Case, rollBack: RollBack):
   if (typeof changes !== 'string')
     return [...changes, ...note(() => ({ returnedRevision: revision ?? 0 }))]
   const obstacle = changes && `, and cannot go back (${changes})`
-  return note((volume, facts) => ({ misfit: `${findMisfit(view, volume, facts)}${obstacle}` }))
+  return note((volume, facts) => ({ misfit: `${findFlaw(view, volume, facts)}${obstacle}` }))
 }
