@@ -139,9 +139,14 @@ export class Claims {
       ...backups.map((each) => ({ ...each, volumeId: each.owner.volumeId })),
     ]
     for (const { image, name, volumeId, fromMs, history } of this.#runs) {
+      // A backup of a volume that has not changed is the one that was stored before.
+      const isUnchanged = (data: History): boolean =>
+        data !== undefined &&
+        listMissing(data, history).length === 0 &&
+        listMissing(history, data).every(({ atMs }) => atMs >= fromMs)
       const isBefore = (each: (typeof saved)[number]): boolean =>
         each.volumeId === volumeId &&
-        each.atMs >= fromMs &&
+        (each.atMs >= fromMs || ('owner' in each && isUnchanged(each.history))) &&
         (each.history?.atMs ?? 0) <= (history?.atMs ?? 0) &&
         listMissing(history, each.history).length > 0
       if (!saved.some(isBefore))
