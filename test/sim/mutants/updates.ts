@@ -59,8 +59,8 @@ export const updateMutants: readonly Mutant[] = [
   {
     name: 'mounts-lost-with-new-data',
     file: 'manager/requests/services.ts',
-    search: '{ ...container, secrets: renew(secrets), configs: renew(configs) }',
-    replacement: '{ ...container, mounts: [], secrets: renew(secrets), configs: renew(configs) }',
+    search: 'task: renew(spec.task) }',
+    replacement: 'task: renew({ ...spec.task, container: { ...container, mounts: [] } }) }',
     caughtBy: 'G1',
     why: 'a service loses its volumes when its secret changes',
   },
