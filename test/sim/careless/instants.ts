@@ -18,20 +18,23 @@ export type Code = ReadonlyMap<string, string>
 
 export class Instants {
   /** Code counts from when it is stored, until a task of later code starts. */
-  readonly #codes: (Span & { readonly code: Code })[] = []
+  readonly #codes: (Span & { readonly code: Code; readonly view: View })[] = []
   readonly #spans = new Map<History, Span[]>()
   readonly #present = new Map<Copy, { readonly data: History; readonly span: Span }>()
 
   noteCode(view: View, nowMs: number): void {
     const code = getCode(view)
     if (!isEqual(code, this.#codes.at(-1)?.code))
-      this.#codes.push({ code, fromMs: nowMs, toMs: Infinity })
+      this.#codes.push({ code, view, fromMs: nowMs, toMs: Infinity })
   }
 
-  noteStart({ serviceAnnotations, spec }: Task, nowMs: number): void {
+  noteStart({ serviceId, serviceAnnotations, spec, specVersion }: Task, nowMs: number): void {
     const has = ({ code }: { readonly code: Code }): boolean =>
       code.get(serviceAnnotations?.name ?? '') === spec?.container?.image
-    const last = this.#codes.findLastIndex(has)
+    // A task that restarts with its old spec is no part of a deployment that returns to that image.
+    const last = this.#codes.findLastIndex(
+      (each) => has(each) && (each.view.services.get(serviceId)?.specVersion ?? 0) <= specVersion,
+    )
     const before = this.#codes.findLastIndex((each, at) => at < last && !has(each))
     for (const each of this.#codes.slice(0, before + 1)) each.toMs = Math.min(each.toMs, nowMs)
   }
