@@ -184,7 +184,17 @@ function* checkTarget(step: Step, before: Service, after: Service): Iterable<str
     if (hasFailures && stored !== 'succeeded' && !has(['running', 'complete'], own))
       yield `U5: the failed spec of service ${after.id} became the target of a rollback`
   } else if (stateAt(before) === 'completed' && !hasFailures && stored !== 'failed') {
+    // Without restarts, a task that was given up before its end has proved nothing.
+    const isCutShort =
+      before.spec?.task?.restart?.condition === 'none' &&
+      own.some(
+        (task) =>
+          !isWanted(task) &&
+          stateOf(task) !== 'complete' &&
+          !own.some(({ replaces }) => replaces === task.id),
+      )
     if (
+      !isCutShort &&
       tasks.every((task) => !isWanted(task) || task.specVersion >= before.specVersion) &&
       !has(['failed', 'rejected'], tasks)
     )
