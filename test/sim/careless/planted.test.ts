@@ -116,13 +116,6 @@ const BUGS: readonly (Mutant & { readonly from: number; readonly step?: number }
     search: 'findRevisionOf(view, stack, point.origin)',
     replacement: `listRevisions(view, stack)[0]?.history.find(
       (each) => each.createdMs < point.asOfWallMs)?.number`,
-    also: [
-      {
-        search: 'import type { View }',
-        replacement: `import { listRevisions } from '../../manager/model/stacks.ts'
-          import type { View }`,
-      },
-    ],
     caughtBy: 'CO15: .* never had that data',
     why: 'After the clock has stepped back, the data gets the code of another time.',
     ...ABOUT_RELEASES,

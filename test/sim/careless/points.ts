@@ -123,10 +123,13 @@ export class Points implements CheckpointWatcher {
   }
 
   look(before: View, view: View): void {
+    // The code that a rewind restores comes before the points that get the time of its end.
+    const isRewinding = [...before.volumes.list()].some((each) => each.checkpoints?.rewind?.stack)
+    const atMs = this.#swarm.schedule.nowMs - Number(isRewinding)
     for (const { id: serviceId, spec, specVersion } of view.services.list()) {
       const was = before.services.get(serviceId)
       if (was !== undefined && !isEqual(was.spec?.task?.container, spec?.task?.container))
-        this.#updates.push({ serviceId, specVersion, atMs: this.#swarm.schedule.nowMs })
+        this.#updates.push({ serviceId, specVersion, atMs })
     }
     for (const volume of view.volumes.list()) {
       const was = before.volumes.get(volume.id)?.checkpoints

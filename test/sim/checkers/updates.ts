@@ -190,8 +190,8 @@ function* checkTarget(step: Step, before: Service, after: Service): Iterable<str
       own.some(
         (task) =>
           !isWanted(task) &&
-          stateOf(task) !== 'complete' &&
-          !own.some(({ replaces }) => replaces === task.id),
+          (stateOf(task) !== 'complete' || task.desiredClusterMs < task.endedClusterMs) &&
+          !own.some((each) => each.replaces === task.id && each.specVersion <= before.specVersion),
       )
     if (
       !isCutShort &&
