@@ -19,7 +19,7 @@ import { drawBy } from '../workload/draw.ts'
 import type { Host, Session } from './host.ts'
 import type { Swarm } from './swarm.ts'
 
-const COMMIT_MS = 5
+export const COMMIT_MS = 5
 const ELECTION_MS = 1_500
 const NO_BYTES = new Uint8Array()
 const NO_LEADER = new SwarmError('unavailable', 'there is no leader')

@@ -10,7 +10,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { Copy, Point } from '../volumes/disk.ts'
 import type { CheckpointWatcher } from '../volumes/surroundings.ts'
 import { type History, listMissing, type Write } from '../volumes/writes.ts'
-import type { Group } from './group.ts'
+import { COMMIT_MS, type Group } from './group.ts'
 import type { Swarm } from './swarm.ts'
 
 /** In the first hour, at least this many checkpoints of a volume stay. */
@@ -125,7 +125,7 @@ export class Points implements CheckpointWatcher {
   look(before: View, view: View): void {
     // The code that a rewind restores comes before the points that get the time of its end.
     const isRewinding = [...before.volumes.list()].some((each) => each.checkpoints?.rewind?.stack)
-    const atMs = this.#swarm.schedule.nowMs - Number(isRewinding)
+    const atMs = this.#swarm.schedule.nowMs - (isRewinding ? 2 * COMMIT_MS : 0)
     for (const { id: serviceId, spec, specVersion } of view.services.list()) {
       const was = before.services.get(serviceId)
       if (was !== undefined && !isEqual(was.spec?.task?.container, spec?.task?.container))
