@@ -7,6 +7,7 @@ import { emptyStackDeploy } from '../../../proto/gen/control.ts'
 import { emptyFileReference, emptyServiceDependency } from '../../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
 import { specOf, VolumeSwarm, type Wanted } from '../../../test/volume-swarm.ts'
+import { isRunningOnce } from './one-time.ts'
 
 const ONCE: Wanted = { mounts: [], task: { restart: { condition: 'none' } } }
 
@@ -164,4 +165,15 @@ describe('a new version of a secret', () => {
 
     expect(swarm.running('migrate')[0]?.spec?.container?.secrets).toMatchObject([{ id }])
   })
+})
+
+test('a first run does not become a server while nobody sees its node', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('migrate', ONCE)
+  const task = defined(swarm.running('migrate')[0], 'the task')
+
+  swarm.turn(task.nodeId, 'down')
+  swarm.pass(MINUTE_MS)
+
+  expect(isRunningOnce(swarm.view, task, swarm.now)).toBe(true)
 })

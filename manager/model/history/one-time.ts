@@ -45,7 +45,10 @@ export function isRunningOnce(view: View, task: Task, now: number): boolean {
   const state = getState(task)
   const mayRun = task.desiredState === 'running' && ['ready', 'starting', 'running'].includes(state)
   if (service === undefined || !mayRun) return false
-  const isYoung = now < task.runningClusterMs + SERVES_MS
+  // The program may have ended since its node was last seen.
+  const node = view.nodes.get(task.nodeId)
+  const seenMs = node?.status?.state === 'down' ? node.stateSinceMs : now
+  const isYoung = seenMs < task.runningClusterMs + SERVES_MS
   const tasks = [...view.tasks.by('service', service.id)]
   return isOneTime(service, isYoung ? tasks.filter(({ id }) => id !== task.id) : tasks)
 }
