@@ -109,7 +109,8 @@ export class Imports {
   }
 
   async #readFolder({ files = emptyImportedFiles }: VolumeOrder): Promise<Source> {
-    const [folder, { allowInconsistent }] = [await this.#getFolder(files), files]
+    const { allowInconsistent } = files
+    const folder = await this.#getFolder(files)
     const refuse = (error: unknown): Promise<never> => Promise.reject(toRefusal(error, folder))
     if (isWithin(await realpath(this.#options.directory), await realpath(folder).catch(refuse)))
       throw refusal(`${folder} holds the node's volumes: name a folder with the data alone`)

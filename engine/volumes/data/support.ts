@@ -3,6 +3,7 @@
 import { access, constants, opendir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Log } from '../../../lib/log.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
 import { getRoomBytes } from '../../../rules/data/growth.ts'
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
@@ -169,14 +170,14 @@ export class Support {
   }
 }
 
-/** Reads only one entry, because a volume can have millions. */
+/** Reads only one entry, because a volume can have millions. An unreadable folder may have files. */
 async function hasEntries(path: string | undefined): Promise<boolean> {
   if (path === undefined) return false
   try {
     await using folder = await opendir(path, { bufferSize: 1 })
     return (await folder.read()) !== null
-  } catch {
-    return false
+  } catch (error) {
+    return systemCodeOf(error) !== 'ENOENT'
   }
 }
 

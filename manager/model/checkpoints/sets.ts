@@ -33,7 +33,7 @@ export function listSet(view: View, key: string): readonly SwarmVolume[] {
   return [...view.volumes.by('set', key)].sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** Returns the volumes that a service may change: those of its stack, and of the sets that this mounts. */
+/** Returns the volumes that a service may change: those of its stack, and of each set that the stack mounts. */
 export function listReachable(view: View, service: Service): readonly SwarmVolume[] {
   const stack = findStackName(service)
   const others = stack === undefined ? [] : view.services.by('stack with volumes', stack)
