@@ -11,6 +11,7 @@ import { isTerminal } from '../../proto/task-state.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
+import { RUN_MS } from '../model/history/one-time.ts'
 import { getState } from '../model/task.ts'
 
 const STOP_FIRST: Part<ServiceSpec> = { update: DEFAULT_UPDATE }
@@ -70,7 +71,7 @@ describe.each([
   ])('with start-first, a successor %s is retried after the delay', (_what, state, condition) => {
     const story = begin({ ...START_FIRST, task: { restart: { condition, delayMs: 5_000 } } }, 1)
     // Until then, a task without restarts may be a migration.
-    story.advance(30_000)
+    story.advance(RUN_MS)
     const [old] = story.wanted()
     story.set(old?.nodeId, 'drain')
     story.report(story.wanted()[1], state)

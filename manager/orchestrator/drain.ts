@@ -11,7 +11,7 @@
  */
 
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isRunningOnce, SERVES_MS } from '../model/history/one-time.ts'
+import { getServesMs, isRunningOnce } from '../model/history/one-time.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { toStable, type Version } from '../model/routes/canary.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
@@ -118,7 +118,7 @@ function reconcileVersion(round: Round, service: Service, version: Version): Key
     const untilMs = leaving.flatMap((task) => [
       getDeadlineMs(round.view, task),
       // The task may then turn out to be a server.
-      isRunningOnce(round.view, task, round.now) ? task.runningClusterMs + SERVES_MS : 0,
+      isRunningOnce(round.view, task, round.now) ? task.runningClusterMs + getServesMs(task) : 0,
     ])
     const later = untilMs.filter((atMs) => atMs > round.now)
     nextMs = [...later, getRecheckMs(round, staying)].reduce(earlier, nextMs)

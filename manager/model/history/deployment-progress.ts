@@ -15,7 +15,7 @@ import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.
 import { awaitsCheckpoint, isWaiting, replacesTasks } from '../start-order.ts'
 import { compareAge, getState } from '../task.ts'
 import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../update-status.ts'
-import { followsRun, isOneTime } from './one-time.ts'
+import { followsRun, isOneTime, RUN_MS } from './one-time.ts'
 import { gatherEvidence, hasJobFailed, isOwnFailure, judgeTasks, type Moment } from './result.ts'
 import { describeCut, findUnfinishedRun, isSpared } from './unfinished-run.ts'
 
@@ -23,8 +23,6 @@ import { describeCut, findUnfinishedRun, isSpared } from './unfinished-run.ts'
 const SETTLE_MS = 2 * SECOND_MS
 /** A service that does not run fails when nothing has moved for this long. */
 const START_MS = 10 * MINUTE_MS
-/** A deployment waits this long for the end of a one-time service. That outlasts a drain. */
-const RUN_MS = 120 * MINUTE_MS
 /** A new service often crashes once or twice until its database is up. */
 const FAILURES_MAX = 3
 /** A job without a limit of attempts may fail for this long, because it may wait for its database. */

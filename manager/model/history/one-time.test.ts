@@ -4,10 +4,11 @@ import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { emptyStackDeploy } from '../../../proto/gen/control.ts'
+import { emptyActivity, type TaskStatus } from '../../../proto/gen/objects.ts'
 import { emptyFileReference, emptyServiceDependency } from '../../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
 import { specOf, VolumeSwarm, type Wanted } from '../../../test/volume-swarm.ts'
-import { isRunningOnce } from './one-time.ts'
+import { isRunningOnce, RUN_MS } from './one-time.ts'
 
 const ONCE: Wanted = { mounts: [], task: { restart: { condition: 'none' } } }
 
@@ -167,13 +168,42 @@ describe('a new version of a secret', () => {
   })
 })
 
+describe('a drain during a first run', () => {
+  function drain(more: Partial<TaskStatus>, ms: number): readonly [VolumeSwarm, string] {
+    const swarm = new VolumeSwarm()
+    swarm.create('migrate', ONCE)
+    const { id, nodeId } = defined(swarm.running('migrate')[0], 'the task')
+    swarm.report(id, 'running', more)
+    swarm.pass(ms)
+    swarm.setAvailability(nodeId, 'drain')
+    swarm.pass(MINUTE_MS)
+    return [swarm, id]
+  }
+
+  test('waits for a long migration, and does not repeat it', () => {
+    const [swarm, id] = drain({}, 10 * MINUTE_MS)
+    expect(swarm.running('migrate').map((each) => each.id)).toEqual([id])
+
+    expect(end(swarm, 'complete').tasks('migrate')).toHaveLength(1)
+  })
+
+  test.each([
+    ['listens', { activity: { ...emptyActivity, listeningPorts: [5432] } }, MINUTE_MS],
+    ['has run for hours', {}, RUN_MS],
+  ])('moves a program that %s', (_, more, ms) => {
+    const [swarm, id] = drain(more, ms)
+
+    expect(swarm.running('migrate').map((each) => each.id === id)).toEqual([false])
+  })
+})
+
 test('a first run does not become a server while nobody sees its node', () => {
   const swarm = new VolumeSwarm()
   swarm.create('migrate', ONCE)
   const task = defined(swarm.running('migrate')[0], 'the task')
 
   swarm.turn(task.nodeId, 'down')
-  swarm.pass(MINUTE_MS)
+  swarm.pass(RUN_MS)
 
   expect(isRunningOnce(swarm.view, task, swarm.now)).toBe(true)
 })

@@ -2,7 +2,7 @@
  * Recognises a one-time service, such as a migration with `restart: "no"`. It is no job, but its
  * program ends by itself. Any change of its tasks runs it, so a rollback leaves its spec as it is.
  */
-import { SECOND_MS } from '../../../lib/clock.ts'
+import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { isWanted } from '../../../proto/task-state.ts'
@@ -15,8 +15,10 @@ import { isSameSpec } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 
-/** A task that was stopped sooner has not shown that it is a server. */
-export const SERVES_MS: number = 30 * SECOND_MS
+/** A one-time service may run for this long. That outlasts a drain. */
+export const RUN_MS: number = 120 * MINUTE_MS
+/** Some migrations open a port or start a server for a moment. */
+const SERVES_MS = 30 * SECOND_MS
 
 /**
  * Returns whether the service's program ends by itself. Its own `tasks` decide. If they do not tell, a
@@ -39,6 +41,13 @@ export function isOneTime(service: Service, tasks: readonly Task[]): boolean {
   return condition === 'none' || tasks.some(isComplete)
 }
 
+/** Returns how long the task must run to show that it is a server. A silent program may be a long migration. */
+export function getServesMs({ status }: Task): number {
+  const answers =
+    status?.health?.state === 'healthy' || Boolean(status?.activity?.listeningPorts.length)
+  return answers ? SERVES_MS : RUN_MS
+}
+
 /** Returns whether this task may be in the middle of the run of a one-time service. */
 export function isRunningOnce(view: View, task: Task, now: number): boolean {
   const service = view.services.get(task.serviceId)
@@ -48,7 +57,7 @@ export function isRunningOnce(view: View, task: Task, now: number): boolean {
   // The program may have ended since its node was last seen.
   const node = view.nodes.get(task.nodeId)
   const seenMs = node?.status?.state === 'down' ? node.stateSinceMs : now
-  const isYoung = seenMs < task.runningClusterMs + SERVES_MS
+  const isYoung = seenMs < task.runningClusterMs + getServesMs(task)
   const tasks = [...view.tasks.by('service', service.id)]
   return isOneTime(service, isYoung ? tasks.filter(({ id }) => id !== task.id) : tasks)
 }
@@ -145,7 +154,7 @@ function wasInterrupted(task: Task): boolean {
   // A task on a lost node may never report its end.
   const isLost = !isWanted(desiredState) && ['running', 'orphaned'].includes(getState(task))
   const ranMs = runningClusterMs && (isLost ? desiredClusterMs : endedClusterMs) - runningClusterMs
-  return (isLost || getState(task) === 'shutdown') && ranMs < SERVES_MS
+  return (isLost || getState(task) === 'shutdown') && ranMs < getServesMs(task)
 }
 
 function isComplete(task: Task): boolean {

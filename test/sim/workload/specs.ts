@@ -31,6 +31,7 @@ import {
   type PortConfig,
   type Resources,
 } from '../../../proto/gen/types.ts'
+import { formatProgram } from '../programs.ts'
 import { drawBy } from './draw.ts'
 import { drawReplicatedJob, isJobSpec } from './jobs.ts'
 import { withWishes } from './placement.ts'
@@ -70,7 +71,7 @@ export function drawServiceSpec(name: string, label: string, random: SeededRando
 }
 
 function drawTask(random: SeededRandom, isGlobal: boolean): TaskSpec {
-  return {
+  const task = {
     ...emptyTaskSpec,
     container: {
       ...emptyContainerSpec,
@@ -81,6 +82,11 @@ function drawTask(random: SeededRandom, isGlobal: boolean): TaskSpec {
     placement: drawPlacement(random, isGlobal),
     restart: drawRestart(random),
   }
+  // A silent program without restarts may be a migration, for which a drain waits an hour.
+  const env = [formatProgram({ listensMs: 0, exitsMs: Infinity })]
+  return task.restart?.condition === 'none'
+    ? { ...task, container: { ...task.container, env } }
+    : task
 }
 
 /** Chooses a health check. Most services have none. */
