@@ -1,0 +1,46 @@
+/** Reads from the stored state what services offer to clients, for `rules/routes/openings.ts`. */
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../../proto/object-name.ts'
+import type { Site } from '../../../rules/routes/entrances.ts'
+import { describeOpening, listOpenings, type Opening } from '../../../rules/routes/openings.ts'
+import type { View } from '../../store/view.ts'
+import { HOST_NETWORK } from '../networks.ts'
+import { toServedRoute } from './logins.ts'
+import { listRoutes } from './routes.ts'
+
+const NAMED_MAX = 20
+
+/** Returns the site with only the guards that the spec itself has. */
+export function toSite(view: View, spec: ServiceSpec | undefined): Site {
+  return {
+    service: nameOfSpec(spec),
+    routes: listRoutes(view, spec),
+    ports: spec?.endpoint?.ports ?? [],
+    isOnHostNetwork: spec?.task?.networks.some(({ target }) => target === HOST_NETWORK) === true,
+  }
+}
+
+/** Returns the site as routers serve it, with the guards that the swarm puts in front of previews. */
+export function toServedSite(view: View, service: Service): Site {
+  const site = toSite(view, service.spec)
+  return { ...site, routes: site.routes.map((route) => toServedRoute(view, service, route)) }
+}
+
+/** Returns what opens between two states, among the services with these IDs. */
+export function listServiceOpenings(
+  before: View,
+  after: View,
+  ids: Iterable<string>,
+): readonly Opening[] {
+  const unique = [...new Set(ids)]
+  const listSites = (view: View): readonly Site[] =>
+    unique.flatMap((id) => view.services.get(id) ?? []).map((each) => toServedSite(view, each))
+  return listOpenings(listSites(before), listSites(after))
+}
+
+export function describeOpenings(openings: readonly Opening[]): readonly string[] {
+  const texts = [...new Set(openings.map(describeOpening))]
+  const more = texts.length - NAMED_MAX
+  return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`${more} more guards get weaker`] : [])]
+}

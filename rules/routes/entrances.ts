@@ -1,0 +1,147 @@
+/**
+ * Says who can reach what. An entrance is a way from outside to a port
+ * of a service: a route, a published port, or the host's network. A canary has the entrances of its
+ * service. `openings.ts` compares the entrances before and after a change.
+ */
+import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
+import type { PortConfig } from '../../proto/gen/types.ts'
+import { ANY_HOST, compareRoutes, getRouteKey, getWildcard, matchesPath } from './route.ts'
+
+/** What a service offers to clients outside of the swarm. */
+export type Site = {
+  readonly service: string
+  readonly routes: readonly Route[]
+  readonly ports: readonly PortConfig[]
+  readonly isOnHostNetwork: boolean
+}
+
+export type Entrance = {
+  readonly kind: 'route' | 'port' | 'network'
+  readonly service: string
+  /** Such as `route shop.example.com/admin` or `published port 8080`. */
+  readonly name: string
+  /** The paths, the container's port and the guards. The other kinds have all paths and no guard. */
+  readonly route: Route
+  /** The address or interface to which a published port is limited, or ''. */
+  readonly limit: string
+}
+
+/** An entrance, and a path that a client asks it for. */
+export type Way = { readonly entrance: Entrance; readonly requested: string }
+
+/** Stands for any characters that no route names. */
+export const OTHER = '*'
+
+/** Returns all entrances of a service that can carry a request. */
+export function listEntrances(site: Site): readonly Entrance[] {
+  const { service, routes, ports, isOnHostNetwork } = site
+  const newEntrance = (kind: Entrance['kind'], name: string, route: Route, limit = '') => ({
+    kind,
+    service,
+    name,
+    route,
+    limit,
+  })
+  return [
+    ...routes.map((route) => newEntrance('route', `route ${getRouteKey(route)}`, route)),
+    ...ports
+      .filter(({ protocol, targetPort }) => protocol === 'tcp' && targetPort > 0)
+      .map((port) =>
+        newEntrance(
+          'port',
+          nameOfPort(port),
+          { ...emptyRoute, port: port.targetPort },
+          limitOf(port),
+        ),
+      ),
+    ...(isOnHostNetwork ? [newEntrance('network', "the host's network", emptyRoute)] : []),
+  ]
+}
+
+export function nameOfPort({ publishedPort, targetPort, protocol }: PortConfig): string {
+  const suffix = protocol === 'tcp' ? '' : `/${protocol}`
+  return `published port ${publishedPort === 0 ? '' : `${publishedPort}:`}${targetPort}${suffix}`
+}
+
+/** Returns the address or interface to which a port is limited, or ''. */
+export function limitOf({ address, interface: device }: PortConfig): string {
+  return device || (['0.0.0.0', '::'].includes(address) ? '' : address)
+}
+
+/** Follows requests through some entrances as a router does. `spend` learns of the work. */
+export class EntranceMap {
+  readonly entrances: readonly Entrance[]
+  readonly #byHost: ReadonlyMap<string, readonly Entrance[]>
+  readonly #tried = new Map<string, readonly Entrance[]>()
+  readonly #spend: (steps: number) => void
+
+  constructor(entrances: readonly Entrance[], spend: (steps: number) => void = () => {}) {
+    this.entrances = entrances
+    this.#spend = spend
+    const routes = entrances
+      .filter(({ kind }) => kind === 'route')
+      .sort((left, right) => compareRoutes(left.route, right.route))
+    this.#byHost = Map.groupBy(routes, ({ route }) => route.host)
+  }
+
+  /** Returns the routes that can get requests for a host, in the order in which routers try them. */
+  listRoutes(host: string): readonly Entrance[] {
+    const routes = this.#tried.getOrInsertComputed(host, () =>
+      [...new Set([host, getWildcard(host), ANY_HOST])].flatMap(
+        (each) => this.#byHost.get(each) ?? [],
+      ),
+    )
+    this.#spend(1 + routes.length)
+    return routes
+  }
+
+  /** Returns the route that gets a request. */
+  find(host: string, path: string): Entrance | undefined {
+    return this.listRoutes(host).find(({ route }) => matchesPath(route, path))
+  }
+
+  /** Returns the ways in which a task can be asked for this path. */
+  listWays(path: string): readonly Way[] {
+    return this.entrances.flatMap((entrance) => {
+      const { kind, route } = entrance
+      this.#spend((1 + route.stripPrefixes.length) ** 2)
+      if (kind !== 'route') return { entrance, requested: path }
+      if (route.redirect !== undefined) return []
+      const prefixed = route.stripPrefixes.flatMap((each) => [each + path.slice(1), each + path])
+      return [...new Set([path, ...prefixed])]
+        .filter((each) => matchesPath(route, each) && !each.includes('//'))
+        .filter((each) => rewrite(route, each) === path && this.find(route.host, each) === entrance)
+        .map((requested) => ({ entrance, requested }))
+    })
+  }
+
+  /** Returns the paths of a task at which the ways to it can change. */
+  listBorders(): readonly string[] {
+    return [...this.#byHost.values()].flatMap((entrances) => {
+      const prefixes = [...new Set(entrances.flatMap(({ route }) => route.stripPrefixes))]
+      const paths = [...entrances.map(({ route }) => route.path), ...prefixes]
+      this.#spend(paths.length * (1 + prefixes.length))
+      return paths.flatMap((path) => [
+        path,
+        ...prefixes.filter((each) => path.startsWith(each)).map((each) => strip(each, path)),
+      ])
+    })
+  }
+}
+
+/** Returns one path for each group of paths that routes with these borders treat alike. */
+export function listSamples(borders: readonly string[]): readonly string[] {
+  const samples = [...new Set(['', ...borders])]
+    .flatMap((path) => [path, `${path}/`, `${path}/${OTHER}`, `${path}${OTHER}`])
+    .filter((path) => path.startsWith('/') && !path.includes('//'))
+  return [...new Set(samples)].sort((left, right) => left.length - right.length)
+}
+
+function rewrite({ stripPrefixes }: Route, path: string): string {
+  const prefix = stripPrefixes.find((each) => path.startsWith(each))
+  return prefix === undefined ? path : strip(prefix, path)
+}
+
+function strip(prefix: string, path: string): string {
+  return `/${path.slice(prefix.length).replace(/^\//, '')}`
+}

@@ -1,0 +1,185 @@
+/**
+ * Compares who can reach what before and after a change. Rollbacks,
+ * warnings, grants, Git and the agents' tools all ask this file. It looks from both ends:
+ * - A request that had to pass a guard must still pass it.
+ * - A path of a task that was behind a guard must get no way with a weaker one, whatever its host.
+ *
+ * A program may serve the same pages on several ports, and may ignore the case of a path. So a new
+ * port or another case counts as a way around a guard.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import type { Route } from '../../proto/gen/routes.ts'
+import {
+  type Entrance,
+  EntranceMap,
+  listEntrances,
+  listSamples,
+  type Site,
+  type Way,
+} from './entrances.ts'
+import { formatLoosened, hasGuard, type Loosened, listGuards, listLoosened } from './guards.ts'
+
+export type Opening =
+  /** `is` lets clients in whom `was` kept out. `host` and `path` are the shortest such request. */
+  | {
+      readonly kind: 'wider'
+      readonly was: Entrance
+      readonly is: Entrance
+      readonly host: string
+      readonly path: string
+      readonly loosened: readonly Loosened[]
+    }
+  /** A service stays, but no guard is left for a path. The next change could open that unnoticed. */
+  | { readonly kind: 'ended'; readonly was: Entrance }
+  /** The routes of the service are too many to compare. */
+  | { readonly kind: 'unknown'; readonly was: Entrance }
+
+/** A leader compares on its main thread. */
+const STEPS_MAX = 1_000_000
+
+/** Returns what a change opens. A service that only `before` has is removed. */
+export function listOpenings(before: readonly Site[], after: readonly Site[]): readonly Opening[] {
+  const later = new Map(after.map((site) => [site.service, site]))
+  const guarded = before.filter(
+    (site) => site.routes.some(hasGuard) && !isEqual(site, later.get(site.service)),
+  )
+  if (guarded.length === 0) return []
+  const comparison = new Comparison()
+  try {
+    comparison.compareRequests(before, after, guarded)
+    for (const site of guarded) {
+      const next = later.get(site.service)
+      if (next !== undefined) comparison.comparePaths(site, next)
+    }
+    return comparison.list()
+  } catch (error) {
+    if (!(error instanceof TooMuchWork)) throw error
+    return guarded
+      .filter(({ service }) => later.has(service))
+      .flatMap((site) => listEntrances(site).find(({ route }) => hasGuard(route)) ?? [])
+      .map((was) => ({ kind: 'unknown', was }))
+  }
+}
+
+/** Says what opens. */
+export function describeOpening(opening: Opening): string {
+  const { was } = opening
+  const guards = listGuards(was.route).join(' and ')
+  if (opening.kind === 'ended')
+    return `${was.name} no longer protects ${was.service} with ${guards}, so a later route could open it`
+  if (opening.kind === 'unknown')
+    return `${was.service} has too many routes and options to tell whether its guards still hold`
+  const { is, loosened } = opening
+  if (is.name === was.name && is.route.port === was.route.port && isSameStrip(was, is))
+    return `${is.name} ${formatLoosened(loosened)}, and lets more clients in`
+  const verb = is.route.port === was.route.port ? 'opens' : 'may open'
+  const lost = loosened.map(({ guard }) => guard).join(' and ')
+  return `${is.name} of ${is.service} ${verb} what ${was.name} protects with ${lost}, and lets more clients in`
+}
+
+function isSameStrip(was: Entrance, is: Entrance): boolean {
+  return isEqual(was.route.stripPrefixes, is.route.stripPrefixes)
+}
+
+class TooMuchWork extends Error {}
+
+class Comparison {
+  readonly #found = new Map<string, Opening>()
+  readonly #loosened = new Map<Route, Map<Route, readonly Loosened[]>>()
+  #steps = 0
+
+  readonly #spend = (steps: number): void => {
+    this.#steps += steps
+    if (this.#steps > STEPS_MAX) throw new TooMuchWork()
+  }
+
+  list(): readonly Opening[] {
+    const all = [...this.#found.values()]
+    const named = new Set(all.flatMap(({ kind, was }) => (kind === 'wider' ? was.route : [])))
+    return all.filter(({ kind, was }) => kind === 'wider' || !named.has(was.route))
+  }
+
+  /** Finds the requests that pass a weaker guard than before. */
+  compareRequests(before: readonly Site[], after: readonly Site[], guarded: readonly Site[]): void {
+    const [old, next] = [this.#newMap(before), this.#newMap(after)]
+    const [oldNames, nextNames] = [old, next].map(({ entrances }) => new Set(entrances.map(idOf)))
+    const services = new Set(guarded.map(({ service }) => service))
+    // Another service shows its own pages, unless it takes the place of the first one.
+    const isHeir = (was: Entrance, is: Entrance): boolean =>
+      was.service === is.service || !(nextNames?.has(idOf(was)) || oldNames?.has(idOf(is)))
+    const hosts = [...before, ...after].flatMap(({ routes }) => routes.map(({ host }) => host))
+    for (const host of new Set(hosts)) {
+      const routes = [...old.listRoutes(host), ...next.listRoutes(host)]
+      if (!routes.some(({ service, route }) => services.has(service) && hasGuard(route))) continue
+      for (const path of listSamples(routes.map(({ route }) => route.path))) {
+        const [was, is] = [old.find(host, path), next.find(host, path)]
+        if (was && is && !was.route.redirect && !is.route.redirect && isHeir(was, is))
+          this.#note(was, is, host, path)
+      }
+    }
+  }
+
+  /** Finds the paths of one service's tasks that get a weaker way, or lose their last guard. */
+  comparePaths(before: Site, after: Site): void {
+    const [old, next] = [this.#newMap([before]), this.#newMap([after])]
+    const known = new Set(old.entrances.map(({ name }) => name))
+    for (const path of listSamples([...old.listBorders(), ...next.listBorders()])) {
+      const [were, are] = [old.listWays(path), next.listWays(path)]
+      const inLowerCase = path === path.toLowerCase() ? [] : old.listWays(path.toLowerCase())
+      for (const way of are) {
+        this.#compareWay(were, way)
+        if (!known.has(way.entrance.name)) this.#compareWay(inLowerCase, way)
+      }
+      if (are.some(({ entrance }) => hasGuard(entrance.route))) continue
+      for (const { entrance: was } of were)
+        if (hasGuard(was.route)) this.#found.set(idOf(was), { kind: 'ended', was })
+    }
+  }
+
+  #compareWay(ways: readonly Way[], { entrance: is, requested }: Way): void {
+    this.#spend(ways.length)
+    const all = ways.map(({ entrance }) => entrance)
+    const atPort = all.filter(({ route }) => route.port === is.route.port)
+    const admitsAll = (was: Entrance): boolean =>
+      ['', is.limit].includes(was.limit) && this.#listLoosened(was.route, is.route).length === 0
+    // An entrance may follow its program to another port.
+    const peers =
+      atPort.length > 0 ? atPort : all.filter((was) => hasGuard(was.route) || was.name === is.name)
+    if (peers.some(admitsAll)) return
+    const was = [...atPort, ...all].find(
+      ({ route }) => this.#listLoosened(route, is.route).length > 0,
+    )
+    if (was !== undefined) this.#note(was, is, is.route.host, requested)
+  }
+
+  #note(was: Entrance, is: Entrance, host: string, path: string): void {
+    const loosened = this.#listLoosened(was.route, is.route)
+    if (loosened.length > 0)
+      this.#found.getOrInsert(`${idOf(was)} ${idOf(is)}`, {
+        kind: 'wider',
+        was,
+        is,
+        host,
+        path,
+        loosened,
+      })
+  }
+
+  #listLoosened(was: Route, is: Route): readonly Loosened[] {
+    return this.#loosened
+      .getOrInsertComputed(was, () => new Map())
+      .getOrInsertComputed(is, () => {
+        const pairs = was.allowed.length * is.allowed.length + was.denied.length * is.denied.length
+        this.#spend(is.users.size + pairs / 10)
+        return listLoosened(was, is)
+      })
+  }
+
+  #newMap(sites: readonly Site[]): EntranceMap {
+    return new EntranceMap(sites.flatMap(listEntrances), this.#spend)
+  }
+}
+
+function idOf({ service, name }: Entrance): string {
+  return `${service} ${name}`
+}
