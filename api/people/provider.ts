@@ -1,14 +1,16 @@
 /**
  * Talks to the OpenID Connect provider at which people sign in. This is the only file that uses
- * `openid-client`. It is loaded when the first person signs in.
+ * `openid-client`. It is loaded when the first person signs in. `rules/sign-in/providers.ts` says how
+ * providers differ.
  *
  * Strangers read its errors. They hold the provider's error code, but no other text of its answer.
  */
 import { hash } from 'node:crypto'
 import * as openid from 'openid-client'
-import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, objectAt, parseJson } from '../../lib/json/json.ts'
 import type { SignInClient } from '../../proto/gen/access.ts'
+import { getProvider, type SignInProvider } from '../../rules/sign-in/providers.ts'
 import { askIssuer, DOWNLOAD_MS, downloadSettings } from '../access/issuer-documents.ts'
 
 /** What the provider says about a person. The refresh token is empty if it has given none. */
@@ -23,23 +25,32 @@ type Tokens = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers
  * people would be sent to a provider that is down.
  */
 const KEPT_MS = 3_000
-/** Some providers refuse a scope that they do not list. */
-const USUAL_SCOPES = ['email', 'profile', 'groups', 'offline_access']
 /** A renewal must fit into the body of a request without credentials. */
 const REFRESH_TOKEN_LENGTH_MAX = 8_192
 const CLIENT_FAULTS = ['invalid_client', 'unauthorized_client']
 const PASSING_FAULTS = ['server_error', 'temporarily_unavailable', 'slow_down']
 const TOLERANCE_SECONDS = 60
+const ALLOW = 'an administrator must allow the client'
+/** A second attempt would meet these errors again. */
+const NEXT_STEPS = new Map([
+  ['invalid_scope', `${ALLOW} all scopes in the link, or drop one with --client-omit`],
+  ['not_allowed', `${ALLOW} offline access, or pass --client-omit offline_access`],
+  ['consent_required', `${ALLOW} for all users, and may need --client-omit consent`],
+])
+const ONLY_NEWEST =
+  "If the provider is Dex, a later sign-in may have ended this one, because Dex keeps only a person's newest sign-in"
 
 export class Provider {
   readonly issuer: string
   readonly client: SignInClient
+  readonly #habits: SignInProvider
   readonly #wallMs: () => number
   #loaded: { readonly config: Promise<openid.Configuration>; readonly sinceMs?: number } | undefined
 
   constructor(issuer: string, client: SignInClient, wallMs: () => number) {
     this.issuer = issuer
     this.client = client
+    this.#habits = getProvider(issuer)
     this.#wallMs = wallMs
   }
 
@@ -47,17 +58,18 @@ export class Provider {
   start(flow: Flow): Promise<URL> {
     return this.#ask(async (config) => {
       const listed = config.serverMetadata().scopes_supported ?? ['email', 'offline_access']
-      const usual = USUAL_SCOPES.filter((scope) => listed.includes(scope))
+      const isWanted = (name: string): boolean => !this.client.omitted.includes(name)
+      // Some providers refuse a scope that they do not list.
+      const usual = this.#habits.scopes.filter((scope) => listed.includes(scope) && isWanted(scope))
+      const parameters = Object.entries(this.#habits.parameters)
       return openid.buildAuthorizationUrl(config, {
+        ...Object.fromEntries(parameters.filter(([, value]) => isWanted(value))),
         redirect_uri: flow.redirectUri,
         scope: [...new Set(['openid', ...usual, ...this.client.scopes])].join(' '),
         state: derive(flow, 'state'),
         nonce: derive(flow, 'nonce'),
         code_challenge: hash('sha256', derive(flow, 'verifier'), 'base64url'),
         code_challenge_method: 'S256',
-        // The standard gives a refresh token only after a consent. Google also wants `access_type`.
-        prompt: 'consent',
-        access_type: 'offline',
       })
     })
   }
@@ -94,11 +106,16 @@ export class Provider {
       const tokens = await openid.refreshTokenGrant(config, refreshToken)
       const confirmed = await this.#confirm(config, tokens, needed)
       return { ...confirmed, refreshToken: confirmed.refreshToken || refreshToken }
+    }).catch((error: unknown) => {
+      if (this.#habits.refresh !== 'newest' || !isCode(error, 'unauthenticated')) throw error
+      throw refusal(`${messageOf(error)}. ${ONLY_NEWEST}`, 'unauthenticated')
     })
   }
 
-  revoke(refreshToken: string): Promise<void> {
-    return this.#ask(async (config) => {
+  /** Only managers can read a refresh token, so one that is not revoked helps nobody. */
+  async revoke(refreshToken: string): Promise<void> {
+    if (!this.#habits.isRevocationSafe) return
+    await this.#ask(async (config) => {
       if (config.serverMetadata().revocation_endpoint)
         await openid.tokenRevocation(config, refreshToken)
     })
@@ -121,7 +138,13 @@ export class Provider {
     needed: readonly string[],
   ): Promise<Confirmation> {
     const signed = toJson(tokens.claims())
-    const isComplete = ['sub', 'email', 'email_verified', ...needed].every((name) => name in signed)
+    const usual = [
+      'sub',
+      'email',
+      'email_verified',
+      ...(this.#habits.email === 'hosted' ? ['hd'] : []),
+    ]
+    const isComplete = [...usual, ...needed].every((name) => name in signed)
     const subject = tokens.claims()?.sub ?? openid.skipSubjectCheck
     const asked =
       isComplete || config.serverMetadata().userinfo_endpoint === undefined
@@ -192,7 +215,7 @@ export class Provider {
     if (CLIENT_FAULTS.includes(code))
       return this.#newOutage(`it refuses the ID or the secret of the client "${this.client.id}"`)
     return refusal(
-      `${this.issuer} has refused the sign-in (${code}): sign in again`,
+      `${this.issuer} has refused the sign-in (${code}): ${NEXT_STEPS.get(code) ?? 'sign in again'}`,
       'unauthenticated',
     )
   }

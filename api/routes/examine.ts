@@ -48,7 +48,7 @@ import {
   listProblemFindings,
   newExamination,
 } from '../doctor/listed-findings.ts'
-import { examineProviders } from '../doctor/providers.ts'
+import { examineProviders, reviewRules } from '../doctor/providers.ts'
 import { type Api, encodeJsonLine, type Route } from '../route.ts'
 import { serveRaw } from '../serve.ts'
 
@@ -143,7 +143,11 @@ async function* examine(
   }
   for (const findings of listProblemFindings(caller, facts, run.found))
     yield formatFindings(findings)
-  const findings = [...own, ...(await examineProviders(api.signIns))]
+  const findings = [
+    ...own,
+    ...(await examineProviders(api.signIns)),
+    ...reviewRules(facts.view, caller),
+  ]
   if (findings.length > 0) yield formatFindings({ id: local.nodeId, findings })
 }
 

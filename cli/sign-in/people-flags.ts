@@ -1,6 +1,7 @@
 /** Reads and prints the rule of a token that trusts people (docs/sign-in.md). */
 import { parsePassword } from '../../lib/docker/registry-auth.ts'
 import type { PeopleJson } from '../../rules/api/access.ts'
+import { findRuleWarning, OMISSIBLE } from '../../rules/sign-in/providers.ts'
 import { parseClaims, TRUST_FLAGS } from '../ci/trust-flags.ts'
 import { type FlagSpec, type Invocation, nameOfFlag } from '../command.ts'
 import { readAll } from '../read-all.ts'
@@ -21,6 +22,11 @@ export const PEOPLE_FLAGS: readonly FlagSpec[] = [
   { flags: '--client-id <ID>', help: "The swarm's ID at the provider, shared by all its tokens" },
   { flags: '--client-secret-file <FILE>', help: "File with that client's secret, or - for stdin" },
   { flags: '--client-scope <SCOPE>', help: 'Also ask the provider for this scope', isList: true },
+  {
+    flags: '--client-omit <WORD>',
+    help: `Do not ask the provider for ${OMISSIBLE.join(', ')}, or none`,
+    isList: true,
+  },
 ].map((flag) => ({ ...flag, group: 'People instead of a secret' }))
 
 /** Returns undefined if no flag for people is given. */
@@ -46,16 +52,23 @@ export async function parsePeople({ flags, world }: Invocation): Promise<PeopleJ
       : file && readBytes(file, `--client-secret-file ${file}`)
   const ClientSecret = secret ? parsePassword(secret) : undefined
   if (file !== undefined && !ClientSecret) throw usageError('the client secret is empty')
+  const Claims = claims.length === 0 ? undefined : parseClaims(claims)
+  const rule = Object.entries(Claims ?? {}).map(([name, values]) => ({ name, values }))
+  const warning = findRuleWarning(Issuer, rule)
+  if (warning !== undefined) world.warn(`WARNING: ${warning}`)
+  const omitted = flags.list('client-omit')
   return {
     Issuer,
-    Claims: claims.length === 0 ? undefined : parseClaims(claims),
+    Claims,
+    Omitted: omitted.length === 0 ? undefined : omitted.join() === 'none' ? [] : omitted,
     ClientID: flags.text('client-id'),
     ClientSecret,
     Scopes: flags.isGiven('client-scope') ? flags.list('client-scope') : undefined,
   }
 }
 
-export function formatPeople({ Issuer, Claims = {} }: PeopleJson): string {
+export function formatPeople({ Issuer, Claims = {}, Omitted = [] }: PeopleJson): string {
   const claims = Object.entries(Claims).map(([name, values]) => `${name}=${values.join('|')}`)
-  return `people with ${claims.join(' ')} at ${Issuer}`
+  const without = Omitted.length === 0 ? '' : `, without ${Omitted.join(', ')}`
+  return `people with ${claims.join(' ')} at ${Issuer}${without}`
 }

@@ -47,8 +47,10 @@ const PEOPLE = {
   ClientID: about(text, 'all tokens of an issuer share the client'),
   Scopes: about(texts, 'the scopes to ask for besides the usual ones'),
 }
+const Omitted = about(texts, 'the usual scopes not to ask for, or consent')
+const ClientSecret = about(text, 'no reply has it')
 export type PeopleJson = Infer<typeof PeopleJson>
-const PeopleJson = object({ Issuer }, { ...PEOPLE, ClientSecret: about(text, 'no reply has it') })
+const PeopleJson = object({ Issuer }, { ...PEOPLE, Omitted, ClientSecret })
 const People = about(PeopleJson, "the people who get the token's rights; absent fields are kept")
 const PreviewsOnly = about(flag, 'whether the token may deploy only stacks that expire')
 const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count, Trust, People, PreviewsOnly }
@@ -63,7 +65,7 @@ const TokenJson = object(
     Quota,
     Usage,
     Trust,
-    People: object({ Issuer, ...PEOPLE }),
+    People: object({ Issuer, ...PEOPLE }, { Omitted }),
     PreviewsOnly,
   },
 )

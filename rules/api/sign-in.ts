@@ -9,7 +9,7 @@ const Renewal = about(text, 'renews or ends the sign-in; each renewal replaces i
 export type SignInJson = Infer<typeof SignInJson>
 const SignInJson = object(
   {
-    Person: about(text, "the person's verified email address, or subject"),
+    Person: about(text, "the person's verified email address, or the subject with a label"),
     Token: about(text, 'the name of the token that trusts the person'),
     Role: text,
     Pass: about(text, 'a bearer token for all managers'),

@@ -13,11 +13,18 @@ import {
 } from '../../deploy/quickstart/image.ts'
 import { ROOT } from '../tools.ts'
 
+/** conda-forge lags behind the guide's version. */
 const VERSION = '7.15.1'
 const HOME = join(ROOT, '.cache', `oauth2-proxy-${VERSION}`)
 const PROGRAM = join(HOME, 'bin', 'oauth2-proxy')
 
-/** Writes the image to an archive that `image load` reads. */
+/** Returns the name of the image in docs/logins.md. */
+export function readGuideImage(): string {
+  const guide = readFileSync(join(ROOT, 'docs', 'logins.md'), 'utf8')
+  return /image: (quay\.io\/oauth2-proxy\S+)/.exec(guide)?.[1] ?? ''
+}
+
+/** Writes the image, under the guide's name, to an archive that `image load` reads. */
 export function writeOauth2ProxyImage(path: string): void {
   const args = ['create', '-q', '-y', '-p', HOME, '-c', 'conda-forge', `oauth2-proxy==${VERSION}`]
   if (!existsSync(PROGRAM)) execFileSync('micromamba', args, { stdio: 'inherit' })
@@ -26,7 +33,7 @@ export function writeOauth2ProxyImage(path: string): void {
     imageFile(file.slice(1), readFileSync(file), 0o755),
   )
   const image = buildImage({
-    name: `quay.io/oauth2-proxy/oauth2-proxy:v${VERSION}`,
+    name: readGuideImage(),
     layers: [[...loader, imageFile('oauth2-proxy', readFileSync(PROGRAM), 0o755)]],
     config: { Entrypoint: ['/oauth2-proxy'], User: '65532' },
   })

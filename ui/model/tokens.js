@@ -50,7 +50,7 @@ export function formatProof({ Trust, People }) {
   const rule = People ?? Trust
   if (rule === undefined) return 'secret'
   const claims = Object.entries(rule.Claims).map(([name, values]) => `${name}=${values.join('|')}`)
-  return `${People ? 'people' : 'jobs'} of ${rule.Issuer.replace('https://', '')} with ${claims.join(' ')}`
+  return `${People ? 'people' : 'jobs'} of ${rule.Issuer.replace('https://', '')} with ${claims.join(' ')}${People?.Omitted ? `, without ${People.Omitted.join(', ')}` : ''}`
 }
 
 /** @param {Token} token @param {number} nowMs */

@@ -162,22 +162,24 @@ function withChange(view: View, token: Token, change: TokenChange, nowMs: number
 function peopleFromJson(
   view: View,
   token: Token,
-  { Issuer, Claims, ClientID, ClientSecret, Scopes }: PeopleJson,
+  { Issuer, Claims, ClientID, ClientSecret, Scopes, Omitted }: PeopleJson,
 ): Pick<Token, 'trust' | 'client'> {
   const known = listPeopleTokens(view, Issuer)[0]?.client
   const id = ClientID ?? known?.id ?? ''
   const secret = ClientSecret ?? (id === known?.id ? known.secret : '')
+  const omitted = Omitted ?? known?.omitted ?? []
   // The same group or subject at another provider means other people.
   const kept = token.trust?.issuer === Issuer ? trustToJson(token.trust).Claims : {}
   return {
     trust: trustFromJson({ Issuer, Claims: Claims ?? kept }),
-    client: { id, secret, scopes: Scopes ?? known?.scopes ?? [] },
+    client: { id, secret, scopes: Scopes ?? known?.scopes ?? [], omitted },
   }
 }
 
 function peopleToJson({ trust, client }: PeopleToken): TokenJson['People'] {
   const { Issuer, Claims } = trustToJson(trust)
-  return { Issuer, Claims, ClientID: client.id, Scopes: client.scopes }
+  const Omitted = client.omitted.length === 0 ? undefined : client.omitted
+  return { Issuer, Claims, ClientID: client.id, Scopes: client.scopes, Omitted }
 }
 
 function trustFromJson({ Issuer, Audience, Claims }: TrustJson, usualAudience = ''): TrustRule {

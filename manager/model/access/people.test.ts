@@ -33,7 +33,7 @@ test.each([
 
 test('a swarm without a host for its API refuses the token', () => {
   const view = storeWith({ clusters: [cluster()] }).view()
-  const client = { id: 'swarm', secret: '', scopes: [] }
+  const client = { id: 'swarm', secret: '', scopes: [], omitted: [] }
 
   expect(() => checkPeople(view, { ...emptyToken, trust: ruleOf('groups', 'a'), client })).toThrow(
     '--api-host',

@@ -15,6 +15,8 @@ const PART_LABEL = /^traefik\.(http|tcp)\.(routers|services|middlewares)\.([^.]+
 const HARMLESS_LABEL = /^traefik\.(?:(?:docker|swarm)\.(?:network|lbswarm)|constraint(?:-label)?)$/
 const VERSION_1_LABEL =
   /^traefik\.(?:[^.]+\.)?(?:frontend|backend|port|protocol|weight|domain|tags)(?:\.|$)/
+const ONLY_VERSION_1 = 'only Traefik 1 reads it: remove it, or replace it with a route'
+const PORT_OPTION = 'loadbalancer.server.port'
 const TRUE = /^(?:1|t|true)$/i
 const FALSE = /^(?:0|f|false)$/i
 
@@ -102,6 +104,7 @@ export function parseParts(labels: ReadonlyMap<string, string>): readonly Part[]
   if (keys.length > LABELS_MAX)
     throw refusal(`a service may have at most ${LABELS_MAX} Traefik labels`)
   const parts = new Map<string, Part>()
+  const portKeys: string[] = []
   let length = 0
   for (const key of keys.sort()) {
     const value = labels.get(key) ?? ''
@@ -121,9 +124,25 @@ export function parseParts(labels: ReadonlyMap<string, string>): readonly Part[]
         () => new Part(protocol === 'tcp' ? 'tcp' : 'http', kind, spelled),
       )
       part.add(option, key, value)
-    } else withErrorContext(describe(key), () => checkGeneralLabel(lowerKey, value))
+    } else if (lowerKey === 'traefik.port') portKeys.push(key)
+    else withErrorContext(describe(key), () => checkGeneralLabel(lowerKey, value))
   }
-  return [...parts.values()]
+  const found = [...parts.values()]
+  for (const key of portKeys) addPort(found, key, labels.get(key)?.trim() ?? '')
+  return found
+}
+
+/** Some manuals still write Traefik 1's label for the port beside a newer router. */
+function addPort(parts: Part[], key: string, port: string): void {
+  const list = (kind: Kind): readonly Part[] =>
+    parts.filter((part) => part.protocol === 'http' && part.kind === kind)
+  if (list('services').length === 0) parts.push(new Part('http', 'services', ''))
+  for (const service of list('services')) {
+    const own = service.read(PORT_OPTION)
+    if (list('routers').length === 0 || (own ?? port) !== port)
+      throw refusal(`${describe(key)}: ${ONLY_VERSION_1}`)
+    if (own === undefined) service.add(PORT_OPTION, key, port)
+  }
 }
 
 /**
@@ -156,8 +175,7 @@ function checkGeneralLabel(key: string, value: string): void {
   if (key === 'traefik.enable') parseBoolean(value.trim())
   else if (key.startsWith('traefik.udp.'))
     throw refusal('routes do not carry UDP: publish a port instead')
-  else if (VERSION_1_LABEL.test(key))
-    throw refusal('only Traefik 1 reads it: remove it, or replace it with a route')
+  else if (VERSION_1_LABEL.test(key)) throw refusal(ONLY_VERSION_1)
   else if (!HARMLESS_LABEL.test(key)) throw refusal(getAdvice(key))
 }
 

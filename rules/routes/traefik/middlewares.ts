@@ -191,6 +191,9 @@ export function findForwardAuth(
 function translateForwardAuth(part: Part): readonly string[] {
   // The swarm's trusted proxies decide whose forwarding headers count.
   part.readBoolean('forwardauth.trustforwardheader')
+  // Routers have their own limit for the answer of a login service. Traefik writes no limit as -1.
+  const size = 'forwardauth.maxresponsebodysize'
+  if (part.read(size) !== '-1') part.readNumber(size)
   const headers = part.readList('forwardauth.authresponseheaders')
   const address = part.read('forwardauth.address') ?? ''
   part.checkAllRead()

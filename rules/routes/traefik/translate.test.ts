@@ -8,6 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import { parseRoute } from '../parse-route.ts'
 import { compareRoutes, getWildcard, matchesPath } from '../route.ts'
+import { findForwardAuth } from './middlewares.ts'
 import { translateTraefik } from './translate.ts'
 
 const USER = `ann:$2y$05$${'a'.repeat(53)}`
@@ -67,6 +68,47 @@ test('forwardauth becomes a login', () => {
       'a.test,login=auth:9091/api/verify?rd=https://auth.test/,login-header=Remote-User,login-header=Remote-Groups',
     ],
   )
+})
+
+test.each([
+  {
+    name: 'Authelia',
+    address: 'authelia:9091/api/authz/forward-auth',
+    header: 'Remote-User',
+    own: ['traefik.http.middlewares.m.forwardAuth.maxResponseBodySize', '8192'],
+    target: 'a.test',
+  },
+  {
+    name: 'authentik',
+    address: 'authentik-proxy:9000/outpost.goauthentik.io/auth/traefik',
+    header: 'X-authentik-username',
+    own: ['traefik.port', '9000'],
+    target: 'a.test:9000',
+  },
+] as const)(
+  'the labels that $name documents become a login',
+  ({ address, header, own, target }) => {
+    const labels = new Map([
+      ['traefik.http.middlewares.m.forwardAuth.address', `http://${address}`],
+      ['traefik.http.middlewares.m.forwardAuth.trustForwardHeader', 'true'],
+      ['traefik.http.middlewares.m.forwardAuth.authResponseHeaders', header],
+      own,
+    ])
+    const login = `login=${address},login-header=${header}`
+
+    expectRoutes([...WITH_M, ...[...labels].map((pair) => pair.join('='))], [`${target},${login}`])
+    expect(findForwardAuth(labels, 'm', '')).toBe(login)
+  },
+)
+
+test('traefik.port fills in a missing port, and must not contradict another', () => {
+  const lines = [RULE, 'traefik.port=81']
+
+  expectRoutes([...lines, 'S.s.loadbalancer.server.scheme=h2c'], ['a.test:81,scheme=h2c'])
+  expectRoutes([...lines, 'S.s.loadbalancer.server.port=81'], ['a.test:81'])
+  expect(() => translate([...lines, 'S.s.loadbalancer.server.port=82'])).toThrow('only Traefik 1')
+  expect(() => translate([...TCP, 'traefik.port=81'])).toThrow('only Traefik 1')
+  expect(() => translate([RULE, 'traefik.port=0'])).toThrow('"traefik.port": write a port')
 })
 
 describe('routers and services', () => {

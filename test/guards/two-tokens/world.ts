@@ -220,7 +220,7 @@ export class World {
     if (known === undefined) return undefined
     const claims = [{ name: 'groups', values: [actor] }]
     const trust = { issuer: 'https://id.invalid', audience: '', claims }
-    const client = { id: 'swarm', secret: markOf('admin', 'admin'), scopes: [] }
+    const client = { id: 'swarm', secret: markOf('admin', 'admin'), scopes: [], omitted: [] }
     const token = { ...known, trust, client }
     if (!known.client) this.#leader.commit([{ kind: 'update', table: 'tokens', object: token }])
     const person = { name: `${actor}@id.invalid`, id: `${trust.issuer} ${actor}` }
