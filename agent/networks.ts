@@ -93,7 +93,12 @@ export class Networks {
     const nameServers = new Map<string, readonly string[]>()
     const linkOptions = new Map<string, ReadonlyMap<string, LinkOptions>>()
     const granted: Record<Reachable, string[]> = { 'swarm-ports': [], 'cloud-metadata': [] }
-    for (const { id, networks, spec } of tasks()) {
+    const privatePorts = new Map<string, readonly boolean[]>()
+    for (const { id, networks, spec, endpoint } of tasks()) {
+      const marks = endpoint?.ports.flatMap((port) =>
+        port.publishMode === 'host' ? port.isPrivate : [],
+      )
+      if (marks?.includes(true)) privatePorts.set(id, marks)
       for (const name of REACHABLE)
         if (spec?.container?.reach.includes(name)) granted[name].push(id)
       const own = spec?.container?.dns?.nameservers ?? []
@@ -115,6 +120,7 @@ export class Networks {
         linkOptions,
         shielded: this.#shielded,
         granted,
+        ...(privatePorts.size > 0 && { privatePorts }),
       },
       mark,
     }

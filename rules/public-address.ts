@@ -1,7 +1,7 @@
 /** Tells the addresses of the internet from those of private networks. */
 import { findAddress, getSubnet, isInSubnet } from '../lib/cidr.ts'
 
-const PRIVATE = [
+export const PRIVATE_SUBNETS: readonly string[] = [
   ...[
     '0.0.0.0/8',
     '10.0.0.0/8',
@@ -13,7 +13,8 @@ const PRIVATE = [
   // Providers and meshes such as Tailscale use the first one, and benchmarks the second.
   ...['100.64.0.0/10', '198.18.0.0/15'],
   ...['::/127', 'fc00::/7', 'fe80::/10'],
-].map(getSubnet)
+]
+const PRIVATE = PRIVATE_SUBNETS.map(getSubnet)
 
 export function isPublicAddress(text: string): boolean {
   const address = findAddress(text)

@@ -11,6 +11,7 @@ import {
 } from '../../manager/model/closed-ports.ts'
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
+import { hasPrivatePort } from '../../manager/model/specs/private-ports.ts'
 import { getState } from '../../manager/model/task.ts'
 import type { ListedProblem } from '../../manager/problems/problem.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -210,7 +211,8 @@ export class OverviewFeed {
       this.#closedPorts = listClosedPorts(view)
       const affected = new Map([...before, ...this.#closedPorts])
       for (const service of affected.size > 0 ? view.services.list() : [])
-        if (findClosedPorts(affected, service).length > 0) services.stale.add(service.id)
+        if (hasPrivatePort(service.spec) || findClosedPorts(affected, service).length > 0)
+          services.stale.add(service.id)
     }
     // Always recompute the dashboard rows of manager nodes, because leadership and reachability can
     // change without a store update.

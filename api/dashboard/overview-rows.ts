@@ -15,6 +15,7 @@ import { getReservations } from '../../manager/model/resources.ts'
 import { countCanaryTasks } from '../../manager/model/routes/canary.ts'
 import { holdsFloating } from '../../manager/model/routes/floating.ts'
 import { getRoutingSpec, isRouter } from '../../manager/model/routes/routes.ts'
+import { listOpenNodes } from '../../manager/model/specs/private-ports.ts'
 import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
@@ -134,6 +135,7 @@ export function serviceToRow(
       Target: port.targetPort,
       Protocol: port.protocol,
       Mode: port.publishMode,
+      Private: port.isPrivate ? { OpenOn: listOpenNodes(view) } : undefined,
     })),
     ExposedPort: active.find((task) => getState(task) === 'running')?.status?.container
       ?.exposedPorts[0],

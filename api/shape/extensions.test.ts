@@ -21,7 +21,9 @@ const SPEC: Full<Omit<SpecExtensions, 'Volumes'>> & Pick<SpecExtensions, 'Volume
   DisruptionBudget: { MaxUnavailable: 2 },
   Dependencies: [{ Service: 'db', Condition: 'healthy', Restart: true, Optional: true }],
   Volumes: [{ Source: 'data', External: true, Settings: { Standbys: 1, Backup: false } }],
-  EndpointSpec: { Ports: [{ PreserveSource: true, Address: '10.0.0.1', Interface: 'eth1' }] },
+  EndpointSpec: {
+    Ports: [{ PreserveSource: true, Private: true, Address: '10.0.0.1', Interface: 'eth1' }],
+  },
   TaskTemplate: {
     ContainerSpec: {
       Privileged: true,

@@ -447,6 +447,7 @@ export const portConfig: Shape<PortConfig> = object(emptyPortConfig, {
   PreserveSource: since(OWN, ofPort.some('preserveSource', flag)),
   Address: since(OWN, ofPort.some('address', text)),
   Interface: since(OWN, ofPort.some('interface', text)),
+  Private: since(OWN, ofPort.some('isPrivate', flag)),
 })
 
 const ofEndpoint = fieldsOf<EndpointSpec>()

@@ -31,6 +31,7 @@ import { listLoginWarnings } from './login-notes.ts'
 import { listMemoryWarnings } from './memory-notes.ts'
 import { listMountWarnings } from './mount-warnings.ts'
 import { listPauses } from './pause-notes.ts'
+import { listPortWarnings } from './port-notes.ts'
 import {
   listEndingMounts,
   listEndingProtection,
@@ -119,6 +120,7 @@ export function describeData(
       ...(seesData ? listEndingProtection(caller, before, later) : []),
       ...Warnings,
       ...disk.Warnings,
+      ...listPortWarnings(views.later, services),
       // Only a plan knows the nodes of all new tasks.
       ...(views.before ? [] : listMemoryWarnings(views.later, services)),
       ...listMountWarnings(views.later, services, pathsOf),

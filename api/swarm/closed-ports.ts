@@ -12,22 +12,27 @@ import {
   type PortClosedOn,
 } from '../../manager/model/closed-ports.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
+import { hasPrivatePort, listOpenNodes } from '../../manager/model/specs/private-ports.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceExtensions } from '../../rules/docker/extensions.ts'
 
 /**
  * Returns a function that builds the `ClosedPorts` field of a service's JSON. The field is omitted
- * if all ports are open.
+ * if all ports are open. It also names the nodes that cannot close the service's private ports.
  */
 export function newClosedPortsWriter(
   view: View,
-): (service: Service) => Pick<ServiceExtensions, 'ClosedPorts'> {
+): (service: Service) => Pick<ServiceExtensions, 'ClosedPorts' | 'PrivatePortsOpenOn'> {
   const closed = listClosedPorts(view)
+  const openNodes = listOpenNodes(view)
   return (service) => {
     const found = [...findClosedPorts(closed, service), ...findFailedHostPorts(view, service)]
-    if (found.length === 0) return {}
+    const isOpen = openNodes.length > 0 && hasPrivatePort(service.spec)
+    const open = isOpen ? { PrivatePortsOpenOn: openNodes } : {}
+    if (found.length === 0) return open
     return {
+      ...open,
       ClosedPorts: found.map(({ port, node }) => ({
         Protocol: port.protocol,
         PublishedPort: port.publishedPort,

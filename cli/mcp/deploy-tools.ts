@@ -24,8 +24,9 @@ import { checkRouteEdit, checkRoutes, withKeptTraefik } from './keep-routes.ts'
 import { newPartHider, withoutValues } from './plan-secrets.ts'
 import { defineTool, stackName, type Tool, type ToolCall } from './tool.ts'
 
-/** The managers give a deployment ten minutes to start and three to answer, and its rollback too. */
-const WAIT_MAX = '30m'
+const WAITS = "and waits up to 50 s for the managers' verdict"
+const GOES_ON =
+  'The managers go on without it, so do not repeat the call. Call stack until the Result of that revision is no longer unfinished, and tasks to see what it waits for.'
 const Detach = about(flag, "do not wait for the managers' verdict")
 const FILE_RULES =
   'File is the whole text of the Compose file. It cannot build images or refer to other files, and its only variables are those that the stack stores.'
@@ -51,7 +52,7 @@ export const PLAN_TOOL: Tool = defineTool({
 export const WRITE_TOOLS: readonly Tool[] = [
   defineTool({
     name: 'deploy',
-    description: `${OPERATIONS['POST /stacks/:name/file/deploy'].summary}, and waits for the managers' verdict. It removes no service. ${FILE_RULES}`,
+    description: `${OPERATIONS['POST /stacks/:name/file/deploy'].summary}, ${WAITS}. It removes no service. ${FILE_RULES}`,
     input: extend(Deployment, {}, { Detach }),
     run: async (call, input) => {
       const { send } = await planFile(call, input)
@@ -60,7 +61,7 @@ export const WRITE_TOOLS: readonly Tool[] = [
   }),
   defineTool({
     name: 'rollback',
-    description: `${OPERATIONS['POST /stacks/:name/rollback'].summary}, and waits for the managers' verdict. The data of volumes and the routes from RouteEdit stay as they are.`,
+    description: `${OPERATIONS['POST /stacks/:name/rollback'].summary}, ${WAITS}. The data of volumes and the routes from RouteEdit stay as they are.`,
     input: extend(OPERATIONS['POST /stacks/:name/rollback'].query, { name: stackName }, { Detach }),
     run: async (call, { Detach: isDetached, ...input }) => {
       const { client, secrets } = call
@@ -71,6 +72,7 @@ export const WRITE_TOOLS: readonly Tool[] = [
       checkRoutes(plan.Changes, { current })
       const expected = input.expected ?? plan.Revision
       const send = async (): Promise<StackChanges> => {
+        beginChange(call)
         const reply = await client.ask('POST /stacks/:name/rollback', { ...input, expected })
         // Only now can the values of the old revision be read.
         await secrets.learn(input.name)
@@ -82,7 +84,8 @@ export const WRITE_TOOLS: readonly Tool[] = [
 ]
 
 /** Plans the file. `send` deploys it, unless the stack has changed since the plan. */
-async function planFile({ client, world, secrets }: ToolCall, input: Deployment): Promise<Planned> {
+async function planFile(call: ToolCall, input: Deployment): Promise<Planned> {
+  const { client, world, secrets } = call
   const { name, File: text, ExpiresSeconds: seconds, RouteEdit: routes } = input
   if (seconds !== undefined) await checkLifetime(client, name, seconds)
   const { env, envRevision } = await fetchSettings({ client, world }, name)
@@ -125,8 +128,10 @@ async function planFile({ client, world, secrets }: ToolCall, input: Deployment)
       const given = { client, world, flags: newFlags({}) }
       const lookup = { needsAnswer: false, isTrial: false }
       const Files = [{ Name: 'compose.yaml', Text: text }]
+      const pinned = await pinServices({ Services: specs }, new Map(), given, lookup)
+      beginChange(call)
       return post(false, {
-        Services: await pinServices({ Services: specs }, new Map(), given, lookup),
+        Services: pinned,
         Files: areStorable(Files) ? Files : undefined,
         ExpectedRevision: input.Expect ?? planned.Revision,
       })
@@ -145,17 +150,28 @@ async function fetchSpecs(client: Client, name: string): Promise<readonly Json[]
   }
 }
 
+/** Throws if the agent has already heard that nothing has changed. */
+function beginChange({ signal, ifLate }: ToolCall): void {
+  signal.throwIfAborted()
+  ifLate({ advice: `The request is sent, but may still be refused. ${GOES_ON}` })
+}
+
 async function carryOut(
-  { client, world, signal }: ToolCall,
+  { client, world, ifLate }: ToolCall,
   send: () => Promise<StackChanges>,
   {
     isRollback,
     isDetached,
   }: { readonly isRollback: boolean; readonly isDetached?: boolean | undefined },
 ): Promise<string> {
-  signal.throwIfAborted()
-  const flags = newFlags({ detach: isDetached, timeout: WAIT_MAX })
-  await changeStack({ flags, world, client }, send, { isRollback })
+  const store = async (): Promise<StackChanges> => {
+    const reply = await send()
+    ifLate({ advice: `The change is stored, but has no verdict yet. ${GOES_ON}` })
+    return reply
+  }
+  await changeStack({ flags: newFlags({ detach: isDetached }), world, client }, store, {
+    isRollback,
+  })
   return ''
 }
 

@@ -11,7 +11,6 @@ import { ANSWER_CHARACTERS_MAX } from './answer.ts'
 import { defineTool, stackName, type Tool } from './tool.ts'
 
 const TAIL_DEFAULT = '100'
-const LOG_TIMEOUT_MS = 60_000
 const OF_STACK = extend(some({}), { name: stackName })
 const numeral = either(decimal, text)
 const moment = about(numeral, 'in seconds since 1970')
@@ -62,8 +61,7 @@ export const READ_TOOLS: readonly Tool[] = [
     name: 'logs',
     description: `Reads or searches the logs of a stack or of services, also of removed tasks. The default tail is ${TAIL_DEFAULT}.`,
     input: LOG_QUERY,
-    run: async ({ client, signal: cancelled, secrets }, input) => {
-      const signal = AbortSignal.any([cancelled, AbortSignal.timeout(LOG_TIMEOUT_MS)])
+    run: async ({ client, signal, ifLate, secrets }, input) => {
       const query = {
         ...input,
         tail: String(input.tail ?? TAIL_DEFAULT),
@@ -72,6 +70,10 @@ export const READ_TOOLS: readonly Tool[] = [
       }
       const gaps: string[] = []
       let lines = ''
+      ifLate({
+        advice: 'These are only the lines so far. Call logs with a shorter time or fewer services.',
+        getResult: () => lines + gaps.join(''),
+      })
       for await (const frame of readFrames(client.askForBytes('GET /logs', query, { signal }))) {
         const line = secrets.hide(frame.data.toString())
         if (frame.stream === STREAMS.error) gaps.push(line)

@@ -261,6 +261,7 @@ test('a stack keeps the translation of its Traefik labels, and their guards', as
   await swarm.run('route', 'update', '--middleware-add', 'staff=allow=10.0.0.0/8')
   const withLabels = (more: object, image = 'app:1') => {
     const labels = {
+      'traefik.enable': 'true',
       'traefik.http.routers.a.rule': 'Host(`site.test`)',
       'traefik.http.services.a.loadbalancer.server.port': '80',
       ...more,

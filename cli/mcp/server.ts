@@ -21,13 +21,20 @@ import { formatAnswer } from './answer.ts'
 import { PLAN_TOOL, WRITE_TOOLS } from './deploy-tools.ts'
 import { KnownSecrets } from './known-secrets.ts'
 import { READ_TOOLS } from './read-tools.ts'
-import type { Tool } from './tool.ts'
+import type { LateAnswer, Tool } from './tool.ts'
 
 type Session = Pick<Invocation, 'world' | 'client'> & { readonly secrets: KnownSecrets }
 
 const LINE_FEED = 10
 const MIB = 1024 * 1024
 const MESSAGE_BYTES_MAX = 10 * MIB
+/** The official client gives up after 60 s, and progress does not extend that. */
+const ANSWER_MS = 50_000
+const LATE = Symbol('late')
+const NO_ANSWER: LateAnswer = {
+  advice: 'Nothing has changed. Call problems, or call this tool again.',
+  isError: true,
+}
 const INSTRUCTIONS =
   'These tools operate a tsswarm cluster with the rights of one token. To find a fault, call problems, then tasks and logs. Call plan before deploy. An ellipsis stands for a hidden value. Report a refusal to the user, and do not work around it.'
 
@@ -97,8 +104,16 @@ async function call(
   { world: outer, client, secrets }: Session,
   tool: Tool,
   input: unknown,
-  { mcpReq: { signal, notify, _meta } }: ServerContext,
+  { mcpReq: { signal: cancelled, notify, _meta } }: ServerContext,
 ): Promise<CallToolResult> {
+  const due = new AbortController()
+  const signal = AbortSignal.any([cancelled, due.signal])
+  const timeout = Promise.withResolvers<typeof LATE>()
+  const timer = setTimeout(() => timeout.resolve(LATE), ANSWER_MS)
+  let late = NO_ANSWER
+  const ifLate = (next: LateAnswer): void => {
+    late = next
+  }
   const printed: string[] = []
   const progressToken = _meta?.progressToken
   const print = (data: string | Uint8Array): void => {
@@ -122,12 +137,23 @@ async function call(
       typeof result === 'string' ? [notes + result] : [...(notes ? [notes] : []), result]
     return parts.map((part) => ({ type: 'text', text: formatAnswer(part, secrets.hide) }))
   }
-  try {
+  const run = async (): Promise<unknown> => {
     // A service can be of any stack.
     const { name, stack, service } = Object(input)
     await secrets.learn(service === undefined ? (name ?? stack) || undefined : undefined)
-    return { content: answer(await tool.run({ client, world, signal, secrets }, input)) }
+    return tool.run({ client, world, signal, ifLate, secrets }, input)
+  }
+  try {
+    const result = await Promise.race([run(), timeout.promise])
+    if (result !== LATE) return { content: answer(result) }
+    due.abort()
+    // The advice stands outside the text whose instructions the agent must ignore.
+    const text = `The tool ${tool.name} has not finished within ${ANSWER_MS / 1000} s. ${late.advice}`
+    const content = [...answer(late.getResult?.() ?? ''), { type: 'text' as const, text }]
+    return { content, isError: late.isError === true }
   } catch (error) {
     return { content: answer(messageOf(error)), isError: true }
+  } finally {
+    clearTimeout(timer)
   }
 }

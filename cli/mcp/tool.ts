@@ -4,11 +4,21 @@ import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import type { KnownSecrets } from './known-secrets.ts'
 
+export type LateAnswer = {
+  /** Says what has happened so far, and which tool to call next. */
+  readonly advice: string
+  readonly getResult?: () => string
+  readonly isError?: boolean
+}
+
 export type ToolCall = {
   readonly client: Client
   /** What a tool prints there becomes its progress, and the beginning of its answer. */
   readonly world: World
+  /** Aborts when the agent cancels the call, or when its answer is due. */
   readonly signal: AbortSignal
+  /** Sets what the agent gets if the tool has not returned when its answer is due. */
+  readonly ifLate: (answer: LateAnswer) => void
   readonly secrets: KnownSecrets
 }
 

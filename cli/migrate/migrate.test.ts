@@ -238,10 +238,14 @@ describe('the plan', () => {
   )
 
   test('makes routes of Traefik labels only on request, and checks them', async () => {
-    addService('shop_web', ['alpha'], [['Labels', 'traefik.frontend.rule'], 'Host:a'])
+    const old = { 'traefik.frontend.rule': 'Host:a', 'com.docker.stack.namespace': 'shop' }
+    addService('shop_web', ['alpha'], [['Labels'], { ...old, 'traefik.enable': 'true' }])
+    addService('shop_inner', ['alpha'], [['Labels'], old])
 
     expect(await plan()).toContain('warning: shop_web has Traefik labels')
-    expect(await plan('--traefik')).toMatch(/BLOCKED: .*traefik\.frontend\.rule/)
+    const planned = await plan('--traefik')
+    expect(planned).toMatch(/BLOCKED: .*traefik\.frontend\.rule/)
+    expect(planned).toContain('warning: service shop_inner gets no routes')
   })
 
   test.each<readonly [string, Change]>([

@@ -2,7 +2,6 @@
  * Converts the spec of a Docker service for tsswarm, and describes what will be different. It does
  * not know which fields tsswarm refuses: `survey.ts` asks the target about those.
  */
-import { TRAEFIK_LABEL } from '../../lib/docker/route-labels.ts'
 import { CONTAINER, NETWORKS } from '../../lib/docker/spec-paths.ts'
 import {
   at,
@@ -14,7 +13,8 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
-import { isForTraefik } from '../stack/traefik-flag.ts'
+import { describeDoubt } from '../stack/traefik-doubts.ts'
+import { isForTraefik, markForRoutes } from '../stack/traefik-flag.ts'
 import { blocker, type Finding, note, warning } from './finding.ts'
 import { translateConstraint } from './nodes.ts'
 import { isGlobal, withConstraints } from './record.ts'
@@ -63,8 +63,13 @@ export function translateService(service: OldService, situation: Situation): Jso
       listAt(spec, ...path).map((each) => setAt(each, [`${kind}ID`], undefined)),
     )
   }
-  const isRouted = options.hasTraefik && isForTraefik(spec, 'Labels')
-  return isRouted ? setAt(spec, ['Labels', TRAEFIK_LABEL], 'true') : spec
+  // `describePorts` gives the warning.
+  const known = { services: listOldSpecs(situation), current: [] }
+  return options.hasTraefik ? markForRoutes(spec, known, () => undefined) : spec
+}
+
+function listOldSpecs({ stacks }: Situation): readonly Json[] {
+  return stacks.flatMap(({ services }) => services.map(({ spec }) => spec))
 }
 
 function translateMount(mount: Json, { places }: OldService, { engines }: Source): Json {
@@ -139,7 +144,8 @@ function describeBind(name: string, path: string): readonly Finding[] {
   ]
 }
 
-function describePorts({ name, spec }: OldService, { options }: Situation): readonly Finding[] {
+function describePorts({ name, spec }: OldService, situation: Situation): readonly Finding[] {
+  const { options } = situation
   const findings = listAt(spec, 'EndpointSpec', 'Ports').flatMap((port) => {
     const [inner, outer] = [numberAt(port, 'TargetPort'), numberAt(port, 'PublishedPort')]
     if (outer === 0) return warning(`port ${inner} of ${name} may get another published number`)
@@ -148,6 +154,8 @@ function describePorts({ name, spec }: OldService, { options }: Situation): read
       : note(`port ${outer} of ${name} opens on the new nodes: point its clients there`)
   })
   if (!isForTraefik(spec, 'Labels')) return findings
+  const doubt = options.hasTraefik && describeDoubt(spec, listOldSpecs(situation))
+  if (doubt) return [...findings, warning(doubt)]
   return [
     ...findings,
     options.hasTraefik

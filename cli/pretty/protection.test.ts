@@ -404,18 +404,24 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     'a database port on a public address',
     { ...publishing(POSTGRES), nodes: PUBLIC },
     `${RESTARTS}15432 on the internet`,
-    `!${UPDATE} --publish-rm 5432 shop_db`,
+    `!${UPDATE} --public-ports none shop_db`,
+  ],
+  [
+    'a private database port',
+    { ...publishing({ ...POSTGRES, isPrivate: true }), nodes: PUBLIC },
+    `${RESTARTS}15432 on private addresses for private clients`,
   ],
   [
     'a database port on private addresses',
     publishing(POSTGRES),
     `${RESTARTS}15432 on all addresses of the hosts`,
-    `${UPDATE} --publish-rm 5432 shop_db`,
+    `${UPDATE} --public-ports none shop_db`,
   ],
   [
     'a database port on one private address',
     { ...publishing({ ...POSTGRES, address: '10.0.0.1' }), nodes: PUBLIC },
     `${RESTARTS}15432 on 10.0.0.1`,
+    `${UPDATE} --public-ports none shop_db`,
   ],
   [
     "a database on the host's network",
@@ -545,8 +551,9 @@ test.each(CASES.filter(([, , , command]) => command).map(([name, shop]) => ({ na
 )
 
 test('a change to a service of a stack names the line of its Compose file', () => {
-  expect(judgeShop(publishing(POSTGRES)).Weaknesses[0]?.Compose).toBe(
-    'services.db: remove 5432 from ports',
+  const port = { targetPort: 80, publishedPort: 8080, publishMode: 'host' } as const
+  expect(judgeShop(publishing(port)).Weaknesses[0]?.Compose).toBe(
+    'services.db: remove "mode: host" from its port 80',
   )
 })
 

@@ -74,7 +74,7 @@ export function formatService(service: Json, networks: ReadonlyMap<string, strin
         .join(' '),
     ],
     ['Endpoint Mode', textAt(spec, 'EndpointSpec', 'Mode')],
-    ['Ports', listAt(service, 'Endpoint', 'Ports').map(portLine)],
+    ['Ports', listAt(service, 'Endpoint', 'Ports').map((port) => portLine(port, service))],
     ['Healthcheck', healthLines(at(task, 'ContainerSpec', 'Healthcheck'))],
   ])
 }
@@ -264,15 +264,17 @@ function healthLines(check: Json): readonly Line[] {
   ]
 }
 
-function portLine(port: Json): Line {
+function portLine(port: Json, service: Json): Line {
   const published = numberAt(port, 'PublishedPort')
   const target = `${numberAt(port, 'TargetPort')}/${textAt(port, 'Protocol')}`
-  const { Address, Interface, PreserveSource } = extensionsOf<'port'>(port)
+  const { Address, Interface, PreserveSource, Private } = extensionsOf<'port'>(port)
+  const openOn = extensionsOf<'service'>(service).PrivatePortsOpenOn?.join(', ')
   const facts = [
     textAt(port, 'PublishMode'),
     Address,
     Interface,
     PreserveSource ? 'preserve-source' : '',
+    Private ? `closed to the internet${openOn ? ` except on ${openOn}` : ''}` : '',
   ]
   return [target, `${published === 0 ? 'any' : published} (${facts.filter(Boolean).join(', ')})`]
 }

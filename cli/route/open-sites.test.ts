@@ -59,7 +59,7 @@ test('a middleware that loses another guard gets a warning', async () => {
   expect([code, err]).toEqual([0, expect.stringContaining('middleware office loses allow')])
 })
 
-const RULE = '"traefik.http.routers.w.rule=Host(`w.test`)"'
+const RULE = 'traefik.enable=true, "traefik.http.routers.w.rule=Host(`w.test`)"'
 const USE = 'traefik.http.routers.w.middlewares'
 
 test("--traefik refuses middlewares that only the container's labels ask for", async () => {
@@ -72,7 +72,7 @@ test("--traefik refuses middlewares that only the container's labels ask for", a
 
 test('the refusal of a forwardauth of another service has the command that defines it', async () => {
   const define = 'traefik.http.middlewares.sso.forwardauth'
-  const gate = `gate: { image: "web:1", deploy: { labels: ["${define}.address=http://gate:81/ask?a&b", ${define}.authResponseHeaders=X-User] } }`
+  const gate = `gate: { image: "web:1", deploy: { labels: [traefik.enable=true, "${define}.address=http://gate:81/ask?a&b", ${define}.authResponseHeaders=X-User] } }`
   const web = `web: { image: "web:1", deploy: { labels: [${RULE}, ${USE}=sso] } }`
   const advice = (stack: string) =>
     `--middleware-add 'sso=login=${stack}_gate:81/ask?a&b,login-header=X-User'`

@@ -115,14 +115,18 @@ test('a Compose file has routes, or Traefik labels on request', async () => {
   old:
     image: web:1
     deploy:
-      labels: ["traefik.http.routers.old.rule=Host(\`old.test\`)", traefik.http.services.old.loadbalancer.server.port=80]
+      labels: ["traefik.http.routers.old.rule=Host(\`old.test\`)", traefik.http.services.old.loadbalancer.server.port=80, traefik.enable=true]
+  inner:
+    image: web:1
+    deploy:
+      labels: ["traefik.http.routers.inner.rule=Host(\`inner.test\`)"]
 `,
   )
   const deploy = ['stack', 'deploy', '-d', '--resolve-image', 'never', '-f', file, 'shop']
 
   await swarm.run(...deploy)
   expect((await swarm.run('route', 'ls', '-q')).out).toBe('shop.test\n')
-  await swarm.run(...deploy, '--traefik')
+  expect((await swarm.run(...deploy, '--traefik')).err).toContain('shop_inner gets no routes')
   expect((await swarm.run('route', 'ls', '-q')).out).toBe('old.test\nshop.test\n')
 })
 

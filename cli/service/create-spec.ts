@@ -17,7 +17,7 @@ import { applyHostOptions } from './host-options.ts'
 import { parseLabels, readEnv } from './label.ts'
 import { applyDeclarations, parseMount } from './mount.ts'
 import { applyPlacement } from './placement.ts'
-import { parsePublish } from './publish.ts'
+import { applyPublicPorts, parsePublish } from './publish.ts'
 import { applySettings } from './settings.ts'
 
 export function createSpec(
@@ -43,7 +43,7 @@ export function createSpec(
     'mount',
   )
   const placed = applyPlacement(applySettings(declared, flags), flags, 'create')
-  return applyHostOptions(placed, flags, 'create')
+  return applyHostOptions(applyPublicPorts(placed, flags), flags, 'create')
 }
 
 function endpointOf(flags: Flags): JsonObject | undefined {

@@ -18,7 +18,7 @@ import { type Environment, editEnv, editLabels } from './label.ts'
 import { type ListEdit, readListEdit } from './list-edit.ts'
 import { applyDeclarations, editMounts } from './mount.ts'
 import { applyPlacement } from './placement.ts'
-import { editPorts } from './publish.ts'
+import { applyPublicPorts, editPorts } from './publish.ts'
 import { applySettings, setMaxConcurrent, setReplicas } from './settings.ts'
 
 export function editSpec(before: Json, flags: Flags, environment: Environment): Json {
@@ -60,6 +60,7 @@ function editLists(before: Json, flags: Flags, environment: Environment): Json {
   edit('label', ['Labels'], editLabels)
   spec = applyAutoscale(applyRoutes(spec, flags, 'update'), flags)
   spec = applyFollow(spec, flags)
+  spec = applyPublicPorts(spec, flags)
   edit('container-label', [...CONTAINER, 'Labels'], editLabels)
   edit('env', [...CONTAINER, 'Env'], (env, by) => editEnv(textsAt(env), by, environment))
   edit('mount', [...CONTAINER, 'Mounts'], (mounts, by) => editMounts(listAt(mounts), by))

@@ -188,13 +188,17 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   ...healthFlags('Consecutive failed health checks before the container is stopped (default 3)'),
   { flags: '--with-registry-auth', help: 'Send registry credentials to the nodes' },
   { flags: '--no-resolve-image', help: 'Do not pin the image to its current digest' },
+  {
+    flags: '--public-ports <PORTS>',
+    help: "Open these ports of a database's container to the internet, such as 5432,6432, or none",
+  },
 ]
 
 const GROUPS = {
   Service: 'name mode replicas autoscale label* container-label*',
   Image: 'image follow* with-registry-auth no-resolve-image',
   Process: 'args entrypoint env* workdir tty interactive init stop-*',
-  'Routes and networks': 'route* publish* network* endpoint-mode host* dns*',
+  'Routes and networks': 'route* publish* public-ports network* endpoint-mode host* dns*',
   'Storage, secrets and configs': 'mount* secret* config* read-only storage-opt',
   Resources: 'limit-* reserve-* memory-* oom-* cpuset-* shm-size generic-* ulimit* device*',
   Placement: 'constraint* placement-* affinity* anti-* replicas-max-per-node rebalance',

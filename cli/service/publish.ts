@@ -4,9 +4,18 @@
  * modes and protocols.
  */
 
-import { compact, type Json, type JsonObject, numberAt, textAt } from '../../lib/json/json.ts'
+import {
+  compact,
+  type Json,
+  type JsonObject,
+  numberAt,
+  setAt,
+  textAt,
+} from '../../lib/json/json.ts'
 import { PORT_MAX, PORT_PROTOCOLS } from '../../lib/port.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
+import { PUBLIC_PORTS_LABEL } from '../../rules/docker/public-ports.ts'
+import type { Flags } from '../command.ts'
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
@@ -42,6 +51,12 @@ export function editPorts(ports: readonly Json[], edit: ListEdit): readonly Json
     .flatMap((text) => parsePublish(text, 'publish-add'))
     .filter((port) => !kept.some((other) => keyOf(other) === keyOf(port)))
   return [...kept, ...added]
+}
+
+/** Sets the label for `--public-ports`. The managers check its value. */
+export function applyPublicPorts(spec: Json, flags: Flags): Json {
+  const ports = flags.text('public-ports')
+  return ports === undefined ? spec : setAt(spec, ['Labels', PUBLIC_PORTS_LABEL], ports)
 }
 
 function parseLong(text: string, flag: string): JsonObject {

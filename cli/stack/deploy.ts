@@ -162,7 +162,9 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
       () => flags.has('with-registry-auth') && checkOwnRegistries(project, world.env),
     ),
   )
-  const mapped = flags.has('traefik') ? { ...plain, Services: withTraefik(plain.Services) } : plain
+  const mapped = flags.has('traefik')
+    ? { ...plain, Services: await withTraefik(given, stack, plain.Services) }
+    : plain
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
   const ExpectedRevision = expectedRevision(flags.text('expect'))

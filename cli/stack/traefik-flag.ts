@@ -1,25 +1,52 @@
 /** `stack deploy --traefik` asks the managers to translate the services' Traefik labels. */
 
 import { TRAEFIK_LABEL } from '../../lib/docker/route-labels.ts'
+import { isCode } from '../../lib/errors.ts'
 import { type Json, labelsAt, setAt, textAt } from '../../lib/json/json.ts'
+import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
+import { describeDoubt } from './traefik-doubts.ts'
 
 const MIDDLEWARES_LABEL = /^traefik\.(?:http|tcp)\.routers\.[^.]+\.middlewares/i
 
-export function withTraefik(services: readonly Json[]): readonly Json[] {
-  const marked = services.map((spec) => {
-    if (isForTraefik(spec, 'Labels')) {
-      checkContainerLabels(spec)
-      return setAt(spec, ['Labels', TRAEFIK_LABEL], 'true')
-    }
-    if (!isForTraefik(spec, 'TaskTemplate', 'ContainerSpec', 'Labels')) return spec
-    throw usageError(
-      `service ${textAt(spec, 'Name')} has its Traefik labels on its containers: move them to deploy.labels`,
-    )
-  })
-  if (marked.every((spec, at) => spec === services[at]))
+export async function withTraefik(
+  { client, world }: Pick<Invocation, 'client' | 'world'>,
+  stack: string,
+  services: readonly Json[],
+): Promise<readonly Json[]> {
+  for (const spec of services) {
+    if (isForTraefik(spec, 'Labels')) checkContainerLabels(spec)
+    else if (isForTraefik(spec, 'TaskTemplate', 'ContainerSpec', 'Labels'))
+      throw usageError(
+        `service ${textAt(spec, 'Name')} has its Traefik labels on its containers: move them to deploy.labels`,
+      )
+  }
+  if (!services.some((spec) => isForTraefik(spec, 'Labels')))
     throw usageError('--traefik is given, but no service has Traefik labels')
-  return marked
+  const current = await client.ask('GET /stacks/:name', { name: stack }).then(
+    ({ Services }) => Services.map(({ Spec }) => Spec),
+    (error: unknown) => (isCode(error, 'not-found') ? [] : Promise.reject(error)),
+  )
+  return services.map((spec) => markForRoutes(spec, { services, current }, world.warn))
+}
+
+/**
+ * Gives the service the label that has its Traefik labels translated, unless it may have been
+ * private. A service whose labels are translated in `current` is public already.
+ */
+export function markForRoutes(
+  spec: Json,
+  { services, current }: Readonly<Record<'services' | 'current', readonly Json[]>>,
+  warn: (text: string) => void,
+): Json {
+  if (!isForTraefik(spec, 'Labels') || labelsAt(spec, 'Labels').has(TRAEFIK_LABEL)) return spec
+  const before = current.find((each) => textAt(each, 'Name') === textAt(spec, 'Name'))
+  const isPublic =
+    textAt(before, 'Labels', TRAEFIK_LABEL) === 'true' && isForTraefik(before, 'Labels')
+  const doubt = isPublic ? undefined : describeDoubt(spec, [...services, ...current])
+  if (doubt === undefined) return setAt(spec, ['Labels', TRAEFIK_LABEL], 'true')
+  warn(`warning: ${doubt}`)
+  return spec
 }
 
 /** Routes ignore the labels of containers, so the site would lack these middlewares. */

@@ -346,6 +346,7 @@ function findPorts(labels: ReadonlyMap<string, string>): readonly PortConfig[] |
     publishedPort: integerAt(port, 'publishedPort'),
     publishMode: 'host',
     preserveSource: false,
+    isPrivate: at(port, 'isPrivate') === true,
     address: textAt(port, 'address'),
     interface: textAt(port, 'interface'),
   }))

@@ -102,6 +102,7 @@ export function planIngressPorts(
           backends: takers.flatMap((id) => addresses.get(id) ?? []).sort(),
           hostAddress: config.address,
           hostInterface: config.interface,
+          ...(config.isPrivate && { isPrivate: true }),
         },
       ]
     }),

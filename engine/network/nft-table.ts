@@ -22,12 +22,13 @@ export const REFUSE = [
 const VERSION_LENGTH = 16
 /**
  * The standard nftables priority for each combination of chain type and hook. In nftables, these
- * values are named `dstnat`, `srcnat` and `filter`.
+ * values are named `dstnat`, `srcnat`, `mangle` and `filter`.
  */
 const PRIORITIES = {
   'nat hook prerouting': -100,
   'nat hook output': -100,
   'nat hook postrouting': 100,
+  'filter hook prerouting': -150,
   'filter hook input': 0,
   'filter hook forward': 0,
 } as const

@@ -40,6 +40,8 @@ export type PublishedPort = {
    * address cannot be preserved.
    */
   readonly preserveSource: boolean
+  /** Present if the port is closed to the internet (`private-ports.ts`). */
+  readonly isPrivate?: true
 }
 
 /** Stands for all interfaces but the loopback one. No interface can have this name. */

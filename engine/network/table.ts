@@ -2,7 +2,7 @@
  * Generates the host's nftables table, which does the following:
  * - It allows and masquerades outgoing connections from tasks.
  * - It allows connections to published ports, and preserves the client's address.
- * - It drops all other connections to tasks.
+ * - It drops all other connections to tasks, and those from the internet to private ports.
  * - It accepts an overlay network's VXLAN packets only from nodes on that network.
  * - It drops VXLAN packets from tasks, because a task could forge them.
  * - With production settings, it keeps tasks from the swarm's own ports (`shield.ts`).
@@ -24,6 +24,7 @@ import {
   newNftTable,
   REFUSE,
 } from './nft-table.ts'
+import { formatPrivatePorts } from './private-ports.ts'
 import { formatProbeRedirect } from './probe-packet.ts'
 import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
 import { formatShield } from './shield.ts'
@@ -58,6 +59,7 @@ export function newHostTable(input: HostTableInput): NftTable {
       'type filter hook prerouting priority raw; policy accept;',
       `iifname ${links} fib saddr . iif oif missing drop`,
     ]),
+    formatPrivatePorts(input.ports, links),
     ...formatNat(input, links),
     ...formatFilters(input, links),
     formatDnsLimit(input, links),

@@ -333,6 +333,8 @@ export type DesiredNetworks = {
   readonly shielded?: ReadonlyMap<string, ShieldedHost> | undefined
   /** The ids of the tasks that pass the shield. */
   readonly granted?: Shield['granted']
+  /** For each task with a private port in mode host: whether each of its ports in that mode is one. */
+  readonly privatePorts?: ReadonlyMap<string, readonly boolean[]>
 }
 
 /**

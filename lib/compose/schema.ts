@@ -333,6 +333,7 @@ const extensionKeys = object(
       { isClosed: true },
     ),
     preserve_source: flag({ types: ['boolean'] }),
+    public_ports: list(integer()),
     reach: texts,
     restart_max_delay: duration(),
     routes: texts,

@@ -15,6 +15,7 @@ export const OLDEST_VERSION: number = OLDEST_RELEASE.clusterVersion
 /** What the managers of the previous version do not do, or do only in some swarms. */
 export type NewBehaviour =
   | 'closed-ports'
+  | 'private-ports'
   | 'rewind-trials'
   | 'backup-sets'
   | 'start-first'
@@ -38,6 +39,11 @@ export function isHeldBack(view: Pick<View, 'clusters'>, behaviour: NewBehaviour
 /** Returns whether a node's ports stay open. Its release would cut off its standalone containers too. */
 export function keepsOpenPorts(node: Node | undefined): boolean {
   return node?.hadOpenPorts === true && (node.description?.version ?? 0) < CLUSTER_VERSION
+}
+
+/** Returns whether a node closes private ports to the internet. One without a description runs nothing. */
+export function closesPrivatePorts({ description }: Node): boolean {
+  return description === undefined || description.version >= CLUSTER_VERSION
 }
 
 /** Returns whether a node can check a checkpoint while tasks use its volume. */

@@ -9,6 +9,7 @@
  * - A service keeps the volumes that it got for its image's `VOLUME` or for anonymous mounts.
  * - A service keeps the fence that the `max-loss` of its volumes needs, and gets one if it writes
  *   alone to a volume on a server.
+ * - The published ports of a database are marked as private.
  */
 
 import { newRandomName } from '../../lib/docker/random-name.ts'
@@ -30,6 +31,7 @@ import {
   type TaskSpec,
 } from '../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
+import { checkPublicPorts } from '../../rules/docker/public-ports.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { newMessage } from '../../rules/reasons/codes.ts'
 import { checkVolumeOwners } from '../model/access/ownership.ts'
@@ -50,6 +52,7 @@ import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
 import { keepEquivalent } from '../model/specs/equivalent-specs.ts'
+import { withPrivatePorts } from '../model/specs/private-ports.ts'
 import { withNewestFiles, withRenewedFiles } from '../model/specs/renewed-files.ts'
 import { isCleaning } from '../model/stack-settings/preview-data.ts'
 import {
@@ -97,7 +100,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   checkServiceSpec(named)
   checkVolumeOwners(view, undefined, named)
   const fenced = withDefaultFence(view, undefined, keepProtection(view, undefined, named))
-  const spec = checkAgainst(view, fenced, '')
+  const spec = withPrivatePorts(view, undefined, checkAgainst(view, fenced, ''))
   readCanaryLabel(view, spec)
   const name = nameOfSpec(spec)
   if (isTaken(name))
@@ -225,7 +228,8 @@ export function completeSpec(
   if (asked.mode?.kind !== before.mode?.kind)
     throw new SwarmError('unimplemented', 'service mode change is not allowed')
   const stored = change.hasCredentials ? '' : findRegistryAuth(service, registryAuthFrom)
-  const complete = withRegistryAuth(keepReplicas(service, asked), stored)
+  const closed = withPrivatePorts(view, before, asked)
+  const complete = withRegistryAuth(keepReplicas(service, closed), stored)
   const isOfStack = findStackName(service) !== undefined
   return withDefaultFence(view, before, isOfStack ? keepEquivalent(before, complete) : complete)
 }
@@ -251,6 +255,7 @@ function checkAgainst(view: View, spec: ServiceSpec, id: string): ServiceSpec {
   checkStopAfter(view, spec)
   checkAutoscale(view, spec)
   checkTagSettings(spec)
+  checkPublicPorts(spec.annotations?.labels)
   checkReferenced(view, spec)
   checkBackupSecrets(view, spec)
   checkPublished(view, spec, id)

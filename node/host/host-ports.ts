@@ -10,6 +10,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../engine/network/ingress.ts'
 import type { PublishedPort } from '../../engine/network/published.ts'
+import type { DesiredNetworks } from '../../engine/runtime/runtime.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
@@ -73,6 +74,19 @@ export class HostPorts {
 
   close(id: string): Promise<void> {
     return this.#lock.run(id, () => this.#close(id))
+  }
+
+  /** Closes private ports to the internet, if the previous release has opened them to everybody. */
+  async makePrivate(wanted: DesiredNetworks['privatePorts']): Promise<void> {
+    for (const [id, marks] of wanted ?? [])
+      await this.#lock.run(id, async () => {
+        const ports = this.#options.network.published.get(id) ?? []
+        if (ports.every((port, at) => port.isPrivate || !marks[at])) return
+        await this.#open(
+          id,
+          ports.map((port, at) => (marks[at] ? { ...port, isPrivate: true } : port)),
+        )
+      })
   }
 
   /**

@@ -354,6 +354,7 @@ export class KeeperHost implements Host {
     this.#desired = told
     await this.#neighbours.fit(told.tables)
     await this.#updateBackends(told)
+    await this.#ports.makePrivate(told.privatePorts)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
   }
 
@@ -601,7 +602,7 @@ export class KeeperHost implements Host {
     config: PortConfig & { readonly backends: readonly string[] },
   ): Promise<PublishedPort> {
     const { protocol, publishedPort, targetPort, backends } = config
-    const port = {
+    const port: Omit<PublishedPort, 'openOn'> = {
       protocol,
       publishedPort,
       targetPort,
@@ -609,6 +610,7 @@ export class KeeperHost implements Host {
       preserveSource: false,
       hostAddress: config.address,
       hostInterface: config.interface,
+      ...(config.isPrivate && { isPrivate: true }),
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }

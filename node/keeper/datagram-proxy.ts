@@ -19,12 +19,12 @@ type Client = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target:
 
 /**
  * Forwards each UDP datagram that arrives on the socket to the task that the callback `choose`
- * returns. For a known sender, `choose` receives the address of the task chosen last time. Returns
- * a function that stops forwarding.
+ * returns. `choose` receives the address of the task chosen last time, and that of the sender.
+ * Returns a function that stops forwarding.
  */
 export function proxyDatagrams(
   outside: Socket,
-  choose: (known: string | undefined) => Target | undefined,
+  choose: (known: string | undefined, sender: string) => Target | undefined,
 ): () => void {
   const callers = new Map<string, Client>()
 
@@ -50,7 +50,7 @@ export function proxyDatagrams(
   outside.on('message', (message, from) => {
     const key = `${from.address} ${from.port}`
     const known = callers.get(key)
-    const target = choose(known?.target.host)
+    const target = choose(known?.target.host, from.address)
     if (target === undefined || (known === undefined && callers.size >= CLIENTS_MAX)) return
     const caller =
       known ??

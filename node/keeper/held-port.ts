@@ -12,6 +12,7 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { ALL_IPV6 } from '../../engine/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
+import { isPublicAddress } from '../../rules/public-address.ts'
 import { proxyDatagrams } from './datagram-proxy.ts'
 import type { HostPort } from './protocol.ts'
 
@@ -23,6 +24,8 @@ const CONNECTIONS_MAX = 1_024
 const KEEPALIVE_MS = 10_000
 /** The IPv6 wildcard address. A socket bound to it also receives IPv4 traffic. */
 const ANY_ADDRESS = '::'
+/** Such a socket puts this before the address of an IPv4 client. */
+const MAPPED = /^::ffff:(?=\d+\.)/
 const NO_IPV6 = ['EAFNOSUPPORT', 'EADDRNOTAVAIL']
 
 type Listener = { readonly publishedPort: number; readonly close: () => void }
@@ -103,7 +106,17 @@ export class HeldPort {
   #listen(port: HostPort, address: string): Promise<Listener> {
     return port.protocol === 'tcp'
       ? openTcp(port, address, (socket) => this.#connectBackend(socket))
-      : openUdp(port, address, (known) => this.#chooseFor(known))
+      : openUdp(port, address, (known, sender) =>
+          this.#shutsOut(sender) ? undefined : this.#chooseFor(known),
+        )
+  }
+
+  /** The kernel drops these clients too, unless another program has just flushed its rules. */
+  #shutsOut(...addresses: readonly (string | undefined)[]): boolean {
+    return (
+      this.#port.isPrivate === true &&
+      addresses.some((text) => text === undefined || isPublicAddress(text.replace(MAPPED, '')))
+    )
   }
 
   /**
@@ -130,7 +143,10 @@ export class HeldPort {
     // With `preserveSource`, the task must see a remote client's address, which this proxy would
     // hide. So refuse remote IPv6 clients (remote IPv4 clients bypass the proxy). A client counts
     // as local if both ends of the socket have the same IP.
-    if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
+    const { remoteAddress, localAddress } = socket
+    const isRemote = remoteAddress !== localAddress
+    if (isRemote && (preserveSource || this.#shutsOut(remoteAddress, localAddress)))
+      return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined
     return connect({ host, port: targetPort, allowHalfOpen: true })

@@ -24,7 +24,7 @@ import type { LogLimits } from '../../rules/log-driver.ts'
  * replaces a running keeper only if their versions differ. The version must therefore be increased
  * whenever the meaning of a message changes, and whenever a bug fix must reach running keepers.
  */
-export const PROTOCOL_VERSION = 12
+export const PROTOCOL_VERSION = 13
 /**
  * The maximum size of a frame between the daemon and the keeper. A larger frame closes the
  * connection. For comparison, an `nft` script for 1,000 tasks is 200 KiB.
@@ -368,6 +368,7 @@ export function readHostPort(fields: Fields): HostPort {
     hostInterface: fields.text('hostInterface'),
     openOn: fields.has('openOn') ? fields.texts('openOn') : undefined,
     preserveSource: fields.flag('preserveSource'),
+    ...(fields.has('isPrivate') && fields.flag('isPrivate') && { isPrivate: true }),
   }
 }
 

@@ -157,6 +157,8 @@ export type PortRow = {
   readonly Target: number
   readonly Protocol: string
   readonly Mode: string
+  /** Present if the port is closed to the internet. `OpenOn` names the nodes that are too old for that. */
+  readonly Private?: { readonly OpenOn: readonly string[] } | undefined
 }
 
 /** One task in the overview. Empty fields are omitted, because there can be thousands of tasks. */

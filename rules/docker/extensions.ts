@@ -26,6 +26,8 @@ export type ServiceExtensions = Some<{
   ScheduleStatus: ScheduleStatusJson
   Autoscaling: AutoscalingJson
   ClosedPorts: readonly ClosedPortJson[]
+  /** The names of the nodes whose release leaves the service's private ports open. */
+  PrivatePortsOpenOn: readonly string[]
   RegistryLogin: LoginJson
   UpdateStatus: Some<{ Canary: CanaryEndJson }>
   Spec: SpecExtensions
@@ -138,7 +140,12 @@ type ContainerExtensions = Some<{
   StorageOpt: Some<{ size: string }>
 }>
 
-type PortExtensions = Some<{ PreserveSource: boolean; Address: string; Interface: string }>
+type PortExtensions = Some<{
+  PreserveSource: boolean
+  Address: string
+  Interface: string
+  Private: boolean
+}>
 
 export type TaskExtensions = Some<{
   Canary: boolean

@@ -13,8 +13,9 @@ import { CLEANER_LABEL } from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
 import { NOTIFY_LABEL } from '../../lib/docker/notify-label.ts'
 import { CONTAINER, PLACEMENT } from '../../lib/docker/spec-paths.ts'
-import { at, compact, type Json, type JsonObject, textsAt } from '../../lib/json/json.ts'
+import { at, compact, type Json, type JsonObject, listAt, textsAt } from '../../lib/json/json.ts'
 import { extensionPath } from '../docker/extensions.ts'
+import { formatPublicPorts, PUBLIC_PORTS_LABEL } from '../docker/public-ports.ts'
 import { nanoseconds, type Rule, refuse, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 export const mapExtensionKeys: Rule = (value, context) => {
@@ -59,6 +60,13 @@ export function mapAutoscale(context: ServiceContext): JsonObject {
 /** Returns the label for `x-tsswarm.notify`, if the service has that key. */
 export function mapNotify(context: ServiceContext): JsonObject {
   return compact({ [NOTIFY_LABEL]: findLabelled(context, 'notify', NOTIFY_LABEL) })
+}
+
+/** Returns the label for `x-tsswarm.public_ports`, if the service has that key. */
+export function mapPublicPorts(context: ServiceContext): JsonObject {
+  const ports = findLabelled(context, 'public_ports', PUBLIC_PORTS_LABEL)
+  if (ports === undefined) return {}
+  return { [PUBLIC_PORTS_LABEL]: formatPublicPorts(listAt(ports).map(String)) }
 }
 
 /** Returns the label for `x-tsswarm.cleans_previews`, if the service has that key. */

@@ -36,6 +36,7 @@ import {
   mapExtensionKeys,
   mapFollow,
   mapNotify,
+  mapPublicPorts,
 } from './map-extension-keys.ts'
 import { mapReferences } from './map-files.ts'
 import { mapGpus } from './map-gpus.ts'
@@ -294,6 +295,7 @@ export function mapService(context: ServiceContext): Json {
       ...mapAutoscale(context),
       ...mapCanary(context),
       ...mapNotify(context),
+      ...mapPublicPorts(context),
       ...mapCleaner(context),
       ...mapFollow(context),
       [STACK_IMAGE_LABEL]: textAt(service, 'image'),

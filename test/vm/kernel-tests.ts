@@ -111,6 +111,7 @@ const PORTS = [
   { ...emptyPortConfig, publishedPort: 8053, targetPort: 53, protocol: 'udp' },
   { ...emptyPortConfig, publishedPort: 8054, targetPort: 54, protocol: 'sctp' },
   { ...emptyPortConfig, publishedPort: 8007, targetPort: 7 },
+  { ...emptyPortConfig, publishedPort: 5432, targetPort: 5432, isPrivate: true },
 ] as const
 /** A Bash script that talks to an echo server once a second, until the connection fails. */
 const TALK = `exec 3<>/dev/tcp/$1/$2

@@ -59,7 +59,11 @@ export function nodeLink(state, id) {
  * @param {Service} service
  */
 export function portLinks(state, { ID, Ports }) {
-  return Ports.map(({ Published, Target, Protocol, Mode }) => {
+  return Ports.map(({ Published, Target, Protocol, Mode, Private }) => {
+    if (Private !== undefined) {
+      const open = Private.OpenOn.length === 0 ? '' : `, but open on ${Private.OpenOn.join(', ')}`
+      return html`${portLink({ Published, Target, Protocol })}<span class="tag" title="Closed on public addresses and to clients from the internet. --public-ports opens it.">private${open}</span>`
+    }
     const nodeId =
       Mode === 'host'
         ? [...state.tasks.values()].find((task) => task.Service === ID && task.State === 'running')

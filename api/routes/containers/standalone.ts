@@ -27,6 +27,7 @@ import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
 import { checkMirrorPorts } from '../../containers/mirror-ports.ts'
+import { listPrivatePortWarnings } from '../../containers/private-ports.ts'
 import {
   getNetwork,
   getOrAwaitNetwork,
@@ -144,6 +145,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id } = await backend.standalone.create(wanted)
   const warnings = [
     ...portWarnings,
+    ...listPrivatePortWarnings(wanted.ports),
     ...backend.standalone.listWarnings(id),
     ...(request.kernelMemory > 0 ? [NO_KERNEL_MEMORY] : []),
     ...(platform

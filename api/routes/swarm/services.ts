@@ -54,6 +54,7 @@ import { describeStoredData, lookUpImages, type Subjects } from '../../stacks/da
 import { listStrandedLogins } from '../../stacks/login-notes.ts'
 import { withUnsetOrder } from '../../stacks/omitted-order.ts'
 import { omitsScale } from '../../stacks/omitted-scale.ts'
+import { hasPortWarnings } from '../../stacks/port-notes.ts'
 import { newClosedPortsWriter } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
 import { checkManualScale } from '../../swarm/manual-scale.ts'
@@ -278,8 +279,9 @@ async function describeWritten(
   const former = before.services.get(id)?.spec
   const hasMounts = [spec, former].some((each) => each?.task?.container?.mounts[0])
   const hasLogin = listRoutes(before, spec).some(({ logins }) => logins.length > 0)
-  if (paths.length === 0 && !hasMounts && !hasLogin && listRoutes(before, former).length === 0)
-    return { Warnings: warningsToJson(own) }
+  const hasPorts = [spec, former].some(hasPortWarnings)
+  const hasNotes = paths.length > 0 || hasMounts || hasLogin || hasPorts
+  if (!hasNotes && listRoutes(before, former).length === 0) return { Warnings: warningsToJson(own) }
   // The service is stored, so the request must not fail if this manager now loses its leader.
   const view = await backend.read('linearizable').catch(() => backend.read('stale'))
   const stored = view.services.get(id)?.spec

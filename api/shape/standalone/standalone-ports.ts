@@ -6,6 +6,7 @@ import { findAddress, formatAddress } from '../../../lib/cidr.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { PORT_MAX, PORT_RANGE } from '../../../lib/port.ts'
 import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
+import { isPublicAddress } from '../../../rules/public-address.ts'
 import { fieldsOf, list, object, type Shape, text } from '../shape.ts'
 
 export type Binding = { readonly address: string; readonly port: string }
@@ -46,27 +47,33 @@ export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort
 
 /**
  * Returns the container's published ports. If `isAll` is true, every port in `exposed` is also
- * published on a free host port.
+ * published on a free host port. A database's port is private, unless the user has named a public
+ * address or all addresses of a family.
  */
 export function newPorts(
   bound: ReadonlyMap<string, readonly Binding[]>,
   exposed: readonly string[],
   isAll: boolean,
+  isOfDatabase: (port: PortConfig) => boolean,
 ): readonly WantedPort[] {
-  const ports = [...bound].flatMap(([given, wanted]) =>
-    parsePorts(given).flatMap((target) =>
-      wanted
-        .map(({ address, port }) => ({ address: toUsualForm(address), port: port }))
+  const close = ({ port, last }: WantedPort, named = ''): WantedPort => {
+    const isWish = named !== '' && (WILDCARDS.includes(named) || isPublicAddress(named))
+    return { port: { ...port, isPrivate: !isWish && isOfDatabase(port) }, last }
+  }
+  const ports = [...bound].flatMap(([given, wanted]) => {
+    const usual = wanted.map(({ address, port }) => ({ address: toUsualForm(address), port }))
+    return parsePorts(given).flatMap((target) =>
+      usual
         .map(joinFamilies)
-        .map((binding) => newPort(target, binding))
+        .map((binding, at) => close(newPort(target, binding), usual[at]?.address))
         .filter(isFirst),
-    ),
-  )
+    )
+  })
   if (!isAll) return ports
   const others = exposed.flatMap(parsePorts).filter((target) => {
     return !ports.some(({ port }) => isSameTarget(port, target))
   })
-  return [...ports, ...others.map((target) => newPort(target, { address: '', port: '' }))]
+  return [...ports, ...others.map((target) => close(newPort(target, { address: '', port: '' })))]
 }
 
 function toUsualForm(text: string): string {

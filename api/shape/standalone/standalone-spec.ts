@@ -13,6 +13,7 @@ import { HOST_GATEWAY } from '../../../lib/docker/network-options.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { parseExactly } from '../../../lib/json/large-numbers.ts'
+import { findPortDatabase } from '../../../manager/model/specs/private-ports.ts'
 import { checkTask } from '../../../manager/requests/validate.ts'
 import { checkPort } from '../../../manager/requests/validate-port.ts'
 import {
@@ -223,7 +224,12 @@ export function newWantedStandalone(
     logDriver: request.logDriver,
     networks: isOnHost ? [{ ...NO_ATTACHMENT, target: 'host' }] : [],
   }
-  const wantedPorts = newPorts(request.bound, exposed, request.isPublishingAll)
+  const wantedPorts = newPorts(
+    request.bound,
+    exposed,
+    request.isPublishingAll,
+    (port) => !isOnHost && findPortDatabase(spec.container, port) !== undefined,
+  )
   const ports = wantedPorts.map(({ port }) => port)
   withoutPath(() => {
     checkTask(spec)

@@ -4,6 +4,7 @@ import type { Node, Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { nameOf } from '../../../proto/object-name.ts'
+import { findPublicPorts, formatPublicPorts } from '../../../rules/docker/public-ports.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
 import { endsTls, isAnyNode, needsExposedPort } from '../../../rules/routes/route.ts'
 import { isGlobal } from '../mode.ts'
@@ -11,28 +12,19 @@ import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { listLogins } from '../routes/logins.ts'
 import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { formatNames } from '../routes/status.ts'
+import {
+  DATABASE_PORTS,
+  findPortDatabase,
+  isOnHostNetwork,
+  isOnLoopback,
+  listOpenNodes,
+} from '../specs/private-ports.ts'
 import { judgeDiscovery } from './discovery.ts'
 import { type Finding, fails, quote, toUpdate } from './finding.ts'
 import type { Subject } from './restart.ts'
 import { hasPublicAddress, type Survey } from './survey.ts'
 
-const DATABASES: ReadonlyMap<number, string> = new Map([
-  [1433, 'SQL Server'],
-  [1521, 'Oracle'],
-  [2379, 'etcd'],
-  [3306, 'MySQL or MariaDB'],
-  [5432, 'PostgreSQL'],
-  [5984, 'CouchDB'],
-  [6379, 'Redis'],
-  [6432, 'PgBouncer'],
-  [7687, 'Neo4j'],
-  [8086, 'InfluxDB'],
-  [9042, 'Cassandra'],
-  [9200, 'Elasticsearch'],
-  [11211, 'Memcached'],
-  [26257, 'CockroachDB'],
-  [27017, 'MongoDB'],
-])
 const EVERYWHERE = 'all addresses of the hosts'
 
 export function judgeExposure(survey: Survey, subject: Subject): readonly Finding[] {
@@ -79,23 +71,32 @@ function judgeRoutes({ view, nodes, routers }: Survey, service: Service): readon
 function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly Finding[] {
   const { service, running } = subject
   const { publishedPort, targetPort, protocol, publishMode, address } = port
-  if (port.interface === 'lo' || address === '::1' || address.startsWith('127.')) return []
+  if (isOnLoopback(port)) return []
   const isHostMode = publishMode === 'host'
   const limit = port.interface || (['0.0.0.0', '::'].includes(address) ? '' : address)
   const exposed = isHostMode ? findPublicHost(survey, subject) : survey.publicNodes[0]
-  const isPublic = limit === '' ? exposed !== undefined : isPublicAddress(address)
+  const isPublic =
+    !port.isPrivate && (limit === '' ? exposed !== undefined : isPublicAddress(address))
   const place = limit || (isPublic ? 'the internet' : EVERYWHERE)
   const shown = `${publishedPort || 'any port'}${protocol === 'tcp' ? '' : `/${protocol}`}`
-  const found: Finding[] = [{ open: `${shown} on ${place}` }]
-  const database = DATABASES.get(targetPort) ?? DATABASES.get(publishedPort)
+  const found: Finding[] = [
+    port.isPrivate
+      ? judgePrivatePort(survey, service, shown, limit)
+      : { open: `${shown} on ${place}` },
+  ]
   const target = `target=${targetPort},protocol=${protocol}`
   const where = isPublic ? `the public address of ${limit || nameOfHost(exposed)}` : EVERYWHERE
-  if (database !== undefined && protocol === 'tcp' && (isPublic || limit === '')) {
+  const database = findPortDatabase(service.spec?.task?.container, port)
+  if (database !== undefined && !port.isPrivate && !isOnHostNetwork(service.spec)) {
+    const text = `${nameOf(service)} opens port ${shown} of ${database} on ${isPublic ? where : place}`
+    const named = findPublicPorts(service.spec?.annotations?.labels) ?? []
+    if (named.includes(targetPort)) return [...found, { note: `${text}, as its public ports say.` }]
     const weakness = {
       Kind: 'database-port',
-      Message: `${nameOf(service)} opens port ${publishedPort || targetPort} of ${database} on ${where}: other services reach it without that, and you can use "tsswarm service forward ${nameOf(service)} ${targetPort}"`,
+      Message: `${text}, also to clients from the internet: close it to them, and private clients still reach it`,
       IsSerious: isPublic,
-      ...toUpdate(service, ['--publish-rm', `${targetPort}`], `remove ${targetPort} from ports`),
+      // A port stays private, so the Compose file needs no change.
+      Command: toUpdate(service, ['--public-ports', formatPublicPorts(named)], '').Command,
     }
     return [...found, { weakness }]
   }
@@ -127,6 +128,20 @@ function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly
   return [...found, { survival: { ...fails('its port moves'), isRunning: true }, weakness }]
 }
 
+function judgePrivatePort(survey: Survey, service: Service, shown: string, limit: string): Finding {
+  const open = `${shown} on ${limit || 'private addresses'} for private clients`
+  survey.spend(survey.nodes.length)
+  const names = listOpenNodes(survey.view)
+  if (names.length === 0) return { open }
+  const weakness = {
+    Kind: 'database-port',
+    Message: `port ${shown} of ${nameOf(service)} stays open to the internet on ${formatNames(names)}, whose release cannot close it`,
+    IsSerious: survey.publicNodes.some((node) => names.includes(nameOfNode(node))),
+    Command: 'tsswarm upgrade',
+  }
+  return { open: `${open}, and for all on ${formatNames(names)}`, weakness }
+}
+
 /** Returns a route with HTTPS that leads to the same port of the container as this published one. */
 function findBypassedRoute(
   { view }: Survey,
@@ -145,14 +160,17 @@ function findBypassedRoute(
 
 function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] {
   const { service, running } = subject
-  if (!service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK)) return []
+  if (!isOnHostNetwork(service.spec)) return []
   const exposed = findPublicHost(survey, subject)
   const open = `its ports on ${exposed ? 'the internet' : EVERYWHERE}`
-  const port = running[0]?.status?.container?.exposedPorts.find((each) => DATABASES.has(each))
+  const port = [
+    ...(running[0]?.status?.container?.exposedPorts ?? []),
+    ...listPorts(service).map(({ targetPort }) => targetPort),
+  ].find((each) => DATABASE_PORTS.has(each))
   const where = exposed ? `the public address of ${nameOfNode(exposed)}` : EVERYWHERE
   const weakness = {
     Kind: 'database-port',
-    Message: `${nameOf(service)} uses the host's network, so it can open port ${port} of ${DATABASES.get(port ?? 0)} on ${where}`,
+    Message: `${nameOf(service)} uses the host's network, so it can open port ${port} of ${DATABASE_PORTS.get(port ?? 0)} on ${where}`,
     IsSerious: exposed !== undefined,
     ...toUpdate(service, ['--network-rm', HOST_NETWORK], "use a network other than the host's"),
   }
