@@ -19,7 +19,12 @@ import { emptyProductionUpdate } from '../proto/gen/production.ts'
 import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyJobRun, emptyJobSchedule, emptyScheduleStatus } from '../proto/gen/schedules.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
-import { emptyEnvRevision, emptyPreview, emptyStackSettings } from '../proto/gen/stack-settings.ts'
+import {
+  emptyEnvRevision,
+  emptyPreview,
+  emptyPreviewData,
+  emptyStackSettings,
+} from '../proto/gen/stack-settings.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../rules/git-settings.ts'
 import { type ApiClient, member } from './api-client.ts'
@@ -111,7 +116,12 @@ const WORLD = {
       ...emptyStackSettings,
       id: 'settings2',
       stack: 'pr-1',
-      preview: { ...emptyPreview, id: 'preview1', untilMs: 1e12 },
+      preview: {
+        ...emptyPreview,
+        id: 'preview1',
+        untilMs: 1e12,
+        data: { ...emptyPreviewData, source: 'shop', state: 'ready' as const },
+      },
     },
   ],
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }, TRUSTING],
@@ -677,12 +687,20 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   ),
   'POST /tsswarm/v1/stacks/{name}/preview': {
     id: 'new',
-    body: { DataFrom: 'blog', ExpiresSeconds: 3_600, AllowOutbound: true },
+    body: {
+      DataFrom: 'blog',
+      ExpiresSeconds: 3_600,
+      AllowOutbound: true,
+      AllowUncleaned: true,
+      AllowShared: true,
+      CopySecrets: true,
+    },
     hasBackedUpStack: true,
     also: { 400: { body: {} }, 404: { body: { DataFrom: 'none', ExpiresSeconds: 3_600 } } },
   },
   ...listTimelineCalls('stacks', 'blog'),
   ...listTimelineCalls('volumes', 'blog_data'),
+  'POST /tsswarm/v1/stacks/{name}/password': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'POST /tsswarm/v1/stacks/{name}/expire': { id: 'none' },
   'DELETE /tsswarm/v1/stacks/{name}/expiry': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },

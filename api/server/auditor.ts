@@ -30,7 +30,14 @@ import { isTrusted } from './listen.ts'
 const TEXT_LENGTH_MAX = 300
 const DEPLOYMENT = /^\/tsswarm\/v1\/stacks\/:name(?:\/preview)?$/
 
-type PreviewDetails = Pick<AuditEntry, 'Expires' | 'DataFrom' | 'Outbound'>
+type PreviewDetails = Pick<AuditEntry, 'Expires' | 'DataFrom' | 'Outbound' | 'Allowed'>
+const ALLOWED = {
+  Public: 'public',
+  AllowUncleaned: 'uncleaned',
+  AllowInconsistent: 'inconsistent',
+  AllowShared: 'shared',
+  CopySecrets: 'secrets',
+}
 /** The query parameters that can hold the name of the object that a request affects. */
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
 /**
@@ -191,10 +198,14 @@ function describePreview(body: unknown): PreviewDetails {
   const seconds = findMember(body, 'ExpiresSeconds')
   const isGiven = typeof seconds === 'number' && seconds > 0 && seconds < 2 ** 32
   const source = findMember(body, 'DataFrom')
+  const Allowed = Object.entries(ALLOWED).flatMap(([key, word]) =>
+    findMember(body, key) === true ? word : [],
+  )
   return {
     ...(isGiven && { Expires: formatLifetime(seconds) }),
     ...(typeof source === 'string' && { DataFrom: source.slice(0, TEXT_LENGTH_MAX) }),
     ...(findMember(body, 'AllowOutbound') === true && { Outbound: true }),
+    ...(Allowed.length > 0 && { Allowed }),
   }
 }
 

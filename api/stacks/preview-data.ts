@@ -2,6 +2,9 @@
 import { formatBytes } from '../../lib/amount.ts'
 import { isCode, refusal } from '../../lib/errors.ts'
 import { getShownWallMs } from '../../manager/model/checkpoints/points.ts'
+import { PREVIEW_USER } from '../../manager/model/routes/logins.ts'
+import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
+import { getCopies, isPrivate } from '../../manager/model/stack-settings/copy-marks.ts'
 import { findPreviewData } from '../../manager/model/stack-settings/preview-data.ts'
 import { findPreview } from '../../manager/model/stack-settings/previews.ts'
 import { findVolume, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
@@ -17,12 +20,17 @@ import type { DeploymentBody, PreviewDataJson } from '../../rules/api/stacks.ts'
 import { formatTime } from '../shape/objects.ts'
 
 type Texts = Readonly<Record<'Notes' | 'Warnings', readonly string[]>>
-type Asked = Pick<DeploymentBody, 'DataFrom' | 'DataAtMs' | 'AllowOutbound'>
 
-export function readDataRequest(body: Asked): DataRequest | undefined {
-  const { DataFrom: source, DataAtMs: atWallMs = 0, AllowOutbound: allowsOutbound = false } = body
-  if (source) return { source, atWallMs, allowsOutbound }
-  if (source === undefined && atWallMs === 0 && !allowsOutbound) return undefined
+export function readDataRequest(body: DeploymentBody): DataRequest | undefined {
+  const { DataFrom: source, DataAtMs: atWallMs = 0 } = body
+  const allowed = {
+    allowsOutbound: body.AllowOutbound ?? false,
+    allowsUncleaned: body.AllowUncleaned ?? false,
+    allowsInconsistent: body.AllowInconsistent ?? false,
+  }
+  if (source) return { source, atWallMs, ...allowed }
+  if (source === undefined && atWallMs === 0 && !Object.values(allowed).includes(true))
+    return undefined
   throw refusal('DataFrom must name the stack whose data the preview gets')
 }
 
@@ -59,7 +67,7 @@ export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
     Job: job || undefined,
     Error: error || undefined,
     IsMixed: copies.some(({ isApart }) => isApart) || undefined,
-    Copies: copies.map(({ name, sourceName, nodeId, bytes, wallMs }) => {
+    Copies: copies.map(({ name, sourceName, nodeId, bytes, wallMs, isCleaned }) => {
       const { jobs = [], nodeId: homeId } = findVolume(view, name) ?? {}
       const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
       const Bytes = report?.totalBytes || bytes
@@ -71,9 +79,29 @@ export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
         Bytes,
         CopiedBytes: homeId ? Bytes : (report?.bytes ?? 0),
         Time: wallMs === 0 ? undefined : formatTime(shownMs),
+        Cleaned: job === '' ? false : isCleaned,
       }
     }),
   }
+}
+
+/** Says who can visit a stack with copied data. Only the request that has made a password knows it. */
+export function describeAccess(view: View, stack: string, password = ''): readonly string[] {
+  const marks = getCopies(view).ofStack(stack)
+  const renewal = `"tsswarm stack password ${stack}"`
+  if (password !== '')
+    return [
+      `visitors of stack ${stack} log in as ${PREVIEW_USER} with the password ${password}. It is shown only now, and ${renewal} makes a new one`,
+    ]
+  if (marks.length === 0) return []
+  const hasLogin = getRoutingSpec(view).previewLogin !== ''
+  if (hasLogin && (marks.some(isPrivate) || findPreview(view, stack)))
+    return [`visitors of stack ${stack} must pass the login of previews`]
+  return marks.some(isPrivate)
+    ? [
+        `visitors of stack ${stack} need a password, because it has copied data: ${renewal} makes a new one`,
+      ]
+    : [`the copied data of stack ${stack} is public: ${renewal} gives it a password`]
 }
 
 /** `data` is what the preview has after the deployment. */
@@ -99,18 +127,24 @@ export function describeDataEffect(
     const size = Bytes === 0 ? 'size unknown' : formatBytes(Bytes)
     return `volume ${Volume} gets a copy of ${SourceVolume}${time} (${size}, on ${Node})`
   })
+  const cleaned = Copies.filter(({ Cleaned }) => Cleaned).map(({ Volume }) => Volume)
   return {
     Notes: [
       ...copies,
       ...beginning,
-      ...(Job ? [`${Job} cleans the copies before anything else can read them`] : []),
+      ...(cleaned[0]
+        ? [`${Job} cleans ${cleaned.join(', ')} before anything else can read that`]
+        : []),
       ...(AllowsOutbound ? [] : ['the preview cannot reach the outside']),
     ],
     Warnings: [
       ...(IsMixed
         ? ['the copies are not from one instant, so one may name data that another one lacks']
         : []),
-      ...(Job ? [] : [`stack ${Source} has no cleaning job, so the copies are not cleaned`]),
+      ...Copies.filter(({ Cleaned }) => !Cleaned).map(
+        ({ Volume }) =>
+          `volume ${Volume} is not cleaned, because ${Job ? `${Job} cannot write to all of it` : `stack ${Source} has no cleaning job`}`,
+      ),
       ...(AllowsOutbound
         ? ['the preview can reach the outside, so it may send what the copied queues hold']
         : []),

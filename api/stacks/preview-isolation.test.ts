@@ -134,7 +134,8 @@ test('an external volume is shared, but keeps the settings of its owner', async 
   await deployAs(swarm, NAMED, 'shop')
   const file = NAMED.replace('name:', 'external: true, x-tsswarm: { mirrors: 0 }, name:')
 
-  expect(await deployAs(swarm, file, PREVIEW)).toMatchObject({ code: 0 })
+  expect((await deployAs(swarm, file, PREVIEW)).err).toMatch(/volume shop-data.*--allow-shared/)
+  expect(await deployAs(swarm, file, `--allow-shared ${PREVIEW}`)).toMatchObject({ code: 0 })
 
   expect(listMounts(swarm, 'pr-1_db')).toEqual(['shop-data'])
   expect(specOf(swarm, 'pr-1_db').volumes).toMatchObject([{ settings: undefined }])
@@ -178,7 +179,7 @@ test.each([
   },
 )
 
-test("an update of a preview's service may read production's data, but not write to it", async () => {
+test("an update of a preview's service may neither read nor write production's data", async () => {
   const swarm = await startProduction()
   await deployAs(swarm, NAMED.replace('"data:/d"', '"data:/d", "/srv/a:/a"'), 'shop')
   await deployAs(swarm, NAMED, PREVIEW)
@@ -187,7 +188,7 @@ test("an update of a preview's service may read production's data, but not write
 
   expect(await mount('src=shop-data')).toContain('a preview must not write to shop-data')
   expect(await mount('type=bind,src=/srv/a/b')).toContain('a preview must not write to /srv/a/b')
-  expect(await mount('src=shop-data,ro')).not.toContain('must not')
+  expect(await mount('src=shop-data,ro')).toContain('--allow-shared')
   expect(await mount('src=shop-data')).toContain('a preview must not write to shop-data')
 })
 

@@ -8,7 +8,7 @@ import {
   nameKeptSource,
 } from '../../manager/model/mounts/kept-volumes.ts'
 import { isProduction } from '../../manager/model/production.ts'
-import { hasPreviewLogin } from '../../manager/model/routes/logins.ts'
+import { findPasswordHash, hasPreviewLogin } from '../../manager/model/routes/logins.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { toPreviewRequest } from '../../manager/model/stack-settings/preview-isolation.ts'
 import {
@@ -132,7 +132,7 @@ export function describeKeeping(view: View, stack: string): readonly string[] {
 /** Names the routes that lose their login when the preview becomes an ordinary stack. */
 export function listKeepingWarnings(view: View, stack: string): readonly string[] {
   return listStackServices(view, stack)
-    .filter((service) => hasPreviewLogin(view, service))
+    .filter((service) => hasPreviewLogin(view, service) && !findPasswordHash(view, service))
     .flatMap(({ spec }) => listRoutes(view, spec).map(getRouteKey).map(describeEndedPreviewLogin))
 }
 

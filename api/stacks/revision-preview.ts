@@ -19,7 +19,12 @@ import { BUILD_LABEL } from '../../rules/stack/mapping.ts'
 type Labels = ReadonlyMap<string, string>
 type Annotated = { readonly annotations: Annotations | undefined }
 type Objects = Pick<StackDeploy, 'networks' | 'secrets' | 'configs' | 'services'>
-type Wanted = { readonly source: string; readonly name: string; readonly revision: number }
+type Wanted = {
+  readonly source: string
+  readonly name: string
+  readonly revision: number
+  readonly copiesSecrets: boolean
+}
 
 /** These describe the source's builds and tags. The preview runs exactly the revision's images. */
 const DROPPED_LABELS = [BUILD_LABEL, FILES_LABEL, FOLLOW_LABEL, PREVIEW_LABEL]
@@ -48,12 +53,29 @@ export function readRevisionObjects(view: View, caller: ApiCaller, wanted: Wante
     return [...new Map(own.map((spec) => [spec.annotations?.name, spec])).values()]
   }
   const networkIds = new Set(specs.flatMap(({ task }) => task?.networks ?? []).map((n) => n.target))
+  const [secrets, configs] = [listOwn('secret'), listOwn('config')]
+  if (!wanted.copiesSecrets) checkNoSecrets(source, specs)
   return {
     networks: [...networkIds].flatMap((id) => renamer.toOwn(view.networks.get(id)?.spec) ?? []),
-    secrets: listOwn('secret'),
-    configs: listOwn('config'),
+    secrets,
+    configs,
     services: specs.map((spec) => renamer.toService(spec)),
   }
+}
+
+/** Nobody can tell which variable or config holds a password, so each one counts. */
+function checkNoSecrets(source: string, specs: readonly ServiceSpec[]): void {
+  const names = specs.flatMap((spec) => [
+    ...(spec.task?.container?.env ?? []).map((entry) => `variable ${entry.split('=', 1)[0]}`),
+    ...(['secret', 'config'] as const).flatMap((kind) =>
+      listReferences(spec, kind).map(({ name }) => `${kind} ${name}`),
+    ),
+  ])
+  if (names.length > 0)
+    throw refusal(
+      `the preview would get ${[...new Set(names)].sort().join(', ')} of stack ${source}: deploy it from a Compose file with values of its own, or allow that with CopySecrets ("Copy the secrets" in the dashboard)`,
+      'failed-precondition',
+    )
 }
 
 class Renamer {

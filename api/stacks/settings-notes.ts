@@ -17,7 +17,7 @@ import type { PlanJson, StackChanges } from '../../rules/api/stacks.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
 import type { Subjects } from './data-notes.ts'
 import { describeFormerData } from './former-data-notes.ts'
-import { describeDataEffect } from './preview-data.ts'
+import { describeAccess, describeDataEffect } from './preview-data.ts'
 import { describePreview } from './preview-notes.ts'
 
 /** Returns a note for each route. It leaves the options out, because they can hold passwords. */
@@ -34,7 +34,7 @@ export function listRouteNotes(after: View, stack: string): readonly string[] {
 }
 
 /** Adds the notes and warnings about the settings to a deployment's plan or result. */
-export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data'>>(
+export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data' | 'Password'>>(
   { before, after }: Readonly<Record<'before' | 'after', View>>,
   request: StackDeploy,
   subjects: Subjects,
@@ -58,6 +58,7 @@ export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data'
       ...former.Notes,
       ...preview.Notes,
       ...data.Notes,
+      ...describeAccess(after, name, reply.Password),
     ],
     Warnings: [
       ...(ignores ? [warning] : []),

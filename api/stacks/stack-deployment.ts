@@ -144,6 +144,8 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     expiresMs: Math.min(body.ExpiresSeconds ?? 0, 2 ** 32) * SECOND_MS,
     makesPreview: body.MakePreview ?? false,
     data: readDataRequest(body),
+    allowsShared: body.AllowShared ?? false,
+    isPublic: body.Public ?? false,
     files: Files.map(({ Name, Text }) => ({
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
@@ -290,6 +292,7 @@ export async function describeReply(
     FormerRevision: reply.formerRevision,
     Changes: reply.objectChanges.map(changeToJson),
     Data: findPreviewJson(view, name)?.Data,
+    Password: reply.password || undefined,
     Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,
   }
 }

@@ -59,6 +59,7 @@ function formatEntry(entry: AuditEntry): string {
     entry.Expires && `expires in ${entry.Expires}`,
     entry.DataFrom && `data from ${entry.DataFrom}`,
     entry.Outbound && 'may reach the outside',
+    entry.Allowed && `allows: ${entry.Allowed.join(', ')}`,
     entry.AcceptedLosses && `accepts the loss of ${entry.AcceptedLosses.join(', ')}`,
     entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,

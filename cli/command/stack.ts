@@ -16,7 +16,7 @@ import { inGroups } from '../help-groups.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
 import { envCommands } from '../stack/env-commands.ts'
-import { expireCommand, formatExpiry, keepCommand } from '../stack/previews.ts'
+import { expireCommand, formatExpiry, keepCommand, passwordCommand } from '../stack/previews.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
 import { rmCommand } from '../stack/remove-command.ts'
 import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
@@ -35,7 +35,7 @@ import { parseCount } from '../text/units.ts'
 import { AT_FLAG, newTimelineCommands } from '../timeline/commands.ts'
 import { usageError } from '../usage-error.ts'
 
-const PREVIEW_FLAGS = 'expires make-preview data-* allow-outbound'
+const PREVIEW_FLAGS = 'expires make-preview data-* allow-* public'
 
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
   ...STACK_ROUTE_FLAGS,
@@ -61,6 +61,10 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
     help: "Copy the data as it was then, such as '2 hours ago' (default: the newest point)",
   },
   { flags: '--allow-outbound', help: 'Let a new preview with data reach the outside' },
+  { flags: '--allow-uncleaned', help: 'Let a new preview get copies that no cleaning job mounts' },
+  { flags: '--allow-inconsistent', help: 'Let a new preview get copies from different instants' },
+  { flags: '--allow-shared', help: 'Let a preview use external volumes, networks and secrets' },
+  { flags: '--public', help: 'Let visitors see copied data without a password' },
   { flags: '--make-preview', help: 'Let --expires apply to a stack that exists' },
   {
     flags: '--expect <REVISION>',
@@ -312,6 +316,7 @@ export const stackCommands: readonly CommandSpec[] = [
   ...withActions(stackFollowCommand, 'stack'),
   newHistoryCommand('stack', 'shop'),
   keepCommand,
+  passwordCommand,
   logsCommand,
   lsCommand,
   planCommand,

@@ -13,7 +13,7 @@ const CLEANER = `
 services:
   clean: { image: "db:1", x-tsswarm: { cleans_previews: true } }
 `
-const WITH_DATA = ['--expires', '300d', '--data-from', 'shop']
+const WITH_DATA = ['--expires', '300d', '--data-from', 'shop', '--allow-uncleaned']
 
 async function start(): Promise<StackSwarm> {
   const swarm = await StackSwarm.start()
@@ -42,6 +42,18 @@ test('a plan shows each copy, and a later deployment names the volumes that begi
   expect(plan.err).toContain('note: the preview cannot reach the outside')
   expect(later.err).toContain('note: the preview keeps its data from stack shop')
   expect(later.err).toContain('warning: volume pr_more gets no copy, and begins empty')
+})
+
+test('the password is printed once, and a command makes a new one', async () => {
+  const swarm = await start()
+
+  const first = await run(swarm, 'deploy', '--detach', ...WITH_DATA)
+  const later = await run(swarm, 'deploy', '--detach', ...WITH_DATA)
+  const renewed = await swarm.cli.run('stack', 'password', 'pr')
+
+  expect(first.err).toMatch(/log in as preview with the password \w{25}\./)
+  expect(later.err).toContain('need a password')
+  expect(renewed.out).toMatch(/^\w{25}\n?$/)
 })
 
 test('a plan fails if a volume has no point to copy from', async () => {
@@ -74,6 +86,9 @@ test('a deployment shows the copy, and fails with its cause', async () => {
 test.each([
   [['--data-from', 'shop'], '--data-from needs --expires'],
   [['--expires', '1d', '--allow-outbound'], '--allow-outbound needs --data-from'],
+  [['--expires', '1d', '--allow-uncleaned'], '--allow-uncleaned needs --data-from'],
+  [['--expires', '1d', '--public'], 'leave out --public'],
+  [['--allow-shared'], '--allow-shared needs --expires'],
   [['--expires', '1d', '--data-at', '1 hour ago'], '--data-at needs --data-from'],
   [[...WITH_DATA, '--data-at', 'soon'], 'invalid value "soon" for --data-at'],
   [[...WITH_DATA, '--data-at', 'abcdef123456'], 'stack shop has no point abcdef123456'],

@@ -11,26 +11,37 @@ import { parseMoment } from '../volume/moment.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
 const POLL_MS = 500
+const DATA_FLAGS = ['data-at', 'allow-outbound', 'allow-uncleaned', 'allow-inconsistent']
 
+type Field = Extract<keyof DeploymentBody, `Data${string}` | `Allow${string}` | 'Public'>
 type Context = Pick<Invocation, 'world' | 'client'>
 type Options = { readonly isQuiet: boolean; readonly timeoutMs: number }
 
-/** Returns the fields of a deployment for `--data-from`, `--data-at` and `--allow-outbound`. */
+/** Returns the fields of a deployment for `--data-from`, and for what a preview is allowed. */
 export async function readDataFlags(
   { flags, world, client }: Context & Pick<Invocation, 'flags'>,
   stored: StoredSettings,
-): Promise<Pick<DeploymentBody, 'DataFrom' | 'DataAtMs' | 'AllowOutbound'>> {
+): Promise<Pick<DeploymentBody, Field>> {
+  const read = (flag: string): true | undefined => flags.has(flag) || undefined
+  const always = { AllowShared: read('allow-shared'), Public: read('public') }
   const DataFrom = flags.text('data-from')
   if (DataFrom === undefined) {
-    const other = ['data-at', 'allow-outbound'].find((flag) => flags.isGiven(flag))
+    const other = DATA_FLAGS.find((flag) => flags.isGiven(flag))
     if (other !== undefined) throw usageError(`--${other} needs --data-from`)
-    return {}
+    return always
   }
   if (!flags.isGiven('expires') && stored.Preview === undefined)
     throw usageError('--data-from needs --expires, because only a preview can get data')
   const at = flags.text('data-at')
   const DataAtMs = at === undefined ? undefined : await readTime({ world, client }, DataFrom, at)
-  return { DataFrom, DataAtMs, AllowOutbound: flags.has('allow-outbound') || undefined }
+  return {
+    ...always,
+    DataFrom,
+    DataAtMs,
+    AllowOutbound: read('allow-outbound'),
+    AllowUncleaned: read('allow-uncleaned'),
+    AllowInconsistent: read('allow-inconsistent'),
+  }
 }
 
 async function readTime({ world, client }: Context, name: string, text: string): Promise<number> {
@@ -97,7 +108,8 @@ function formatProgress({ State, Copies, Job }: PreviewDataJson): ReadonlyMap<st
       return [Volume, `volume ${Volume}: ${text}`]
     }),
   )
-  if (Job !== undefined && State !== 'copying')
-    lines.set('', `${Job}: ${State === 'ready' ? 'has cleaned' : 'cleaning'} the copies`)
+  const cleaned = Copies.filter(({ Cleaned }) => Cleaned).map(({ Volume }) => Volume)
+  if (cleaned.length > 0 && State !== 'copying')
+    lines.set('', `${Job}: ${State === 'ready' ? 'has cleaned' : 'cleaning'} ${cleaned.join(', ')}`)
   return lines
 }

@@ -47,6 +47,20 @@ export const keepCommand: CommandSpec = {
     }),
 }
 
+export const passwordCommand: CommandSpec = {
+  name: 'password',
+  summary: 'Give a stack with copied data a new password, and print it',
+  args: '<stack>',
+  flags: [],
+  examples: ['tsswarm stack password shop-pr-42'],
+  run: async ({ args: [name = ''], flags, world, client }) => {
+    const reply = await client.ask('POST /stacks/:name/password', { name })
+    if (flags.has('json')) return world.print(JSON.stringify(reply))
+    printNotes(world, reply)
+    if (reply.Password !== undefined) world.print(reply.Password)
+  },
+}
+
 /** Returns the fields of a deployment for `--expires` and `--make-preview`. */
 export function readExpiry(flags: Flags): Pick<DeploymentBody, 'ExpiresSeconds' | 'MakePreview'> {
   const text = flags.text('expires')

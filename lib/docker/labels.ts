@@ -17,6 +17,8 @@ export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 export const PREVIEW_LABEL = 'tsswarm.preview'
 /** Marks a preview's copy that only its cleaning job may mount, and that job's mounts (docs/rehearse.md). */
 export const SEALED_LABEL = 'tsswarm.sealed'
+/** Names the stack of whose data a node's volume is a copy. */
+export const COPY_LABEL = 'tsswarm.data-from'
 /** Marks the service with which a stack cleans the copies that previews get. */
 export const CLEANER_LABEL = 'tsswarm.cleans-previews'
 /** Marks the job that the managers make of that service. The value is the preview's name. */

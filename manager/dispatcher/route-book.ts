@@ -31,6 +31,7 @@ import {
   isRouter,
   listRoutedServices,
 } from '../model/routes/routes.ts'
+import { getCopies } from '../model/stack-settings/copy-marks.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
@@ -79,11 +80,7 @@ export class RouteBook {
       floating !== undefined &&
       changes.some(({ table }) => table === 'nodes') &&
       !isEqual(floating, findFloating(view))
-    // A stack gets or loses the login of previews with its expiry.
-    const hasOtherPreviews =
-      getRoutingSpec(view).previewLogin !== '' &&
-      changes.some(({ table }) => table === 'stackSettings')
-    const isAffected = hasOtherRouters || hasOtherPreviews
+    const isAffected = hasOtherRouters || changes.some((change) => mayChangeLogins(view, change))
     if (!isAffected && !changes.some((change) => this.#isAffectedBy(change))) return false
     const before = this.#table
     this.reset(view)
@@ -124,6 +121,14 @@ export class RouteBook {
       (change.kind !== 'remove' && isRouted(change.object.spec?.annotations?.labels))
     )
   }
+}
+
+/** A service gets or loses a login with the expiry of its stack, and with the copies that it reaches. */
+function mayChangeLogins(view: View, change: Change): boolean {
+  if (change.table === 'volumes')
+    return change.kind === 'remove' || change.object.previewCopy !== undefined
+  if (change.table === 'services') return !getCopies(view).isEmpty
+  return change.table === 'stackSettings'
 }
 
 function buildTable(view: View, before: RouterTable | undefined): RouterTable | undefined {

@@ -1,4 +1,5 @@
 /** Decides how much of a node's list of volumes and copies the managers store. */
+import { STACK_NAME } from '../../lib/docker/names.ts'
 import { encodeNodeCopy, type NodeCopy, type VolumeSupport } from '../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 
@@ -6,6 +7,7 @@ import { VOLUME_NAME } from '../../rules/volume-options.ts'
 const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
 const LATE_MAX = 200
+const SOURCES_MAX = 200
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
 export function toStoredSupport(support: VolumeSupport): VolumeSupport {
@@ -21,7 +23,12 @@ export function toStoredSupport(support: VolumeSupport): VolumeSupport {
   const lateSyncs = new Map(
     [...support.lateSyncs].filter(([name]) => VOLUME_NAME.test(name)).slice(0, LATE_MAX),
   )
-  return { ...support, volumes, copies, isPartial, filling, lateSyncs }
+  const copySources = new Map(
+    [...support.copySources]
+      .filter(([name, source]) => VOLUME_NAME.test(name) && STACK_NAME.test(source))
+      .slice(0, SOURCES_MAX),
+  )
+  return { ...support, volumes, copies, isPartial, filling, lateSyncs, copySources }
 }
 
 function isPrintable({ name, volumeId, key }: NodeCopy): boolean {

@@ -23,6 +23,7 @@ export type NewBehaviour =
   | 'atomic'
   | 'refused-nodes'
   | 'kept-mounts'
+  | 'private-copies'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

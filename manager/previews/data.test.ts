@@ -4,7 +4,7 @@ import { expect, test } from 'vitest'
 import { dataToJson, describeDataEffect } from '../../api/stacks/preview-data.ts'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { CLEANER_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { CLEANER_LABEL, COPY_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { emptyStackMarks } from '../../proto/gen/backups.ts'
 import {
   emptyCheckpoint,
@@ -32,7 +32,7 @@ import { backupTo, specOf, volumeMount, type Wanted } from '../../test/volume-sw
 import { getCluster } from '../ca/ca.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { formatJobName } from '../model/stack-settings/cleaning-job.ts'
-import { findPreviewData } from '../model/stack-settings/preview-data.ts'
+import { findPreviewData, listCopyGrants } from '../model/stack-settings/preview-data.ts'
 import { findPreview } from '../model/stack-settings/previews.ts'
 import { listRevisions, listStackServices } from '../model/stacks.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -43,7 +43,9 @@ const DESTINATION = { repository: 'sftp:h:/b', passwordSecret: 'pw', credentials
 const BACKED_UP = { settings: { backup: backupTo({ destination: DESTINATION, stop: true }) } }
 const CLEANER: Wanted = { replicas: 0, image: 'clean:1', on: 'n1' }
 const GIB = 2 ** 30
-const FROM_SHOP = { ...emptyDataRequest, source: 'shop' }
+const FROM_SHOP = { ...emptyDataRequest, source: 'shop', allowsUncleaned: true }
+const MIXED = { ...FROM_SHOP, allowsInconsistent: true }
+const STRICT = { ...MIXED, allowsUncleaned: false }
 const onNetworks = (...targets: readonly string[]): Wanted => ({
   task: { networks: targets.map((target) => ({ ...emptyNetworkAttachment, target })) },
 })
@@ -365,6 +367,7 @@ test.each(['restore', 'open'] as const)('an expiry during the job %s leaves noth
 
 const DB = { db: BACKED_UP }
 const TWO = { mounts: ['shop_data', 'shop_files'] }
+const BOTH = { db: { mounts: ['pr_data', 'pr_files'] } }
 const bind = { ...emptyMount, type: 'bind', source: '/srv', target: '/srv' } as const
 
 test.each<[string, Services, Services, Partial<StackDeploy>, RegExp]>([
@@ -462,7 +465,7 @@ test.each<[string, readonly number[], readonly number[], number, readonly string
 ])('two copies take %s', (_case, ofData, ofFiles, age, expected) => {
   const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
   swarm.addPoints('shop_data', ...ofData).addPoints('shop_files', ...ofFiles)
-  const data = { ...FROM_SHOP, atWallMs: age && swarm.wallMs - age * MINUTE_MS }
+  const data = { ...MIXED, atWallMs: age && swarm.wallMs - age * MINUTE_MS }
 
   swarm.preview({ db: { mounts: ['pr_data', 'pr_files'] } }, { data })
 
@@ -498,14 +501,71 @@ test('one copy takes a backup that is much newer than its checkpoint', () => {
   expect(copies).toMatchObject([{ backupId: 'abcd1234', isApart: false }])
 })
 
-test('the deployment says that its copies are not from one instant', () => {
+test('copies that are not from one instant need their flag, and get a warning', () => {
   const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
   const before = swarm.view
-  const { view: after, data } = swarm.preview({ db: { mounts: ['pr_data', 'pr_files'] } })
+  expect(() => swarm.preview(BOTH)).toThrow(
+    /shop_data, shop_files have no point.*stack checkpoint shop/,
+  )
+  const { view: after, data } = swarm.preview(BOTH, { data: MIXED })
 
   const { Warnings } = describeDataEffect({ before, after }, 'pr', dataToJson(after, data))
 
   expect(Warnings).toContainEqual(expect.stringContaining('not from one instant'))
+})
+
+test.each<[string, NonNullable<Wanted['mounts']>]>([
+  ['does not mount', ['shop_data']],
+  ['can only read', ['shop_data', volumeMount('shop_files', { readOnly: true })]],
+  ['mounts in part', ['shop_data', volumeMount('shop_files', { volumeSubpath: 'a' })]],
+])('a copy that the job %s needs a flag, and does not count as cleaned', (_case, mounts) => {
+  const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO }, clean: { ...CLEANER, mounts } })
+  const before = swarm.view
+
+  expect(() => swarm.preview(BOTH, { data: STRICT })).toThrow(
+    /^pr_files would get.*--allow-uncleaned/,
+  )
+  const { view: after, data } = swarm.preview(BOTH, { data: MIXED })
+
+  const { Notes, Warnings } = describeDataEffect({ before, after }, 'pr', dataToJson(after, data))
+  expect(Notes).toContainEqual(expect.stringContaining('shop_clean cleans pr_data before'))
+  expect(Warnings).toContainEqual(expect.stringContaining('volume pr_files is not cleaned'))
+})
+
+test('a preview gets no data if its job stops mounting a copy before it runs', () => {
+  const swarm = new Swarm()
+  swarm.held.add('restore')
+  swarm.preview({ db: {} }, { data: STRICT }).deploy('shop', { clean: { ...CLEANER, mounts: [] } })
+
+  swarm.release('restore')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.data).toMatchObject({
+    error: expect.stringContaining('no longer writes to pr_data'),
+  })
+})
+
+test('the mark of a copy passes to its restores and previews, and stays with its removed files', () => {
+  const swarm = new Swarm().preview().endJob()
+  const { nodeId, previewCopy } = swarm.volume('pr_data')
+  const mark = { source: 'shop', passwordHash: previewCopy?.passwordHash }
+  expect(swarm.answered[0]?.sealedLabels.get(COPY_LABEL)).toBe('shop')
+  swarm.change('keep')
+  swarm.set(BACKED_UP.settings, 'pr_data')
+  swarm.ask({ kind: 'backup', backup: emptyVolumeBackup }, 'pr_data')
+
+  for (const name of ['other', 'shop_data'])
+    swarm.ask({ kind: 'restore', restore: { ...restoreAs, sourceName: 'pr_data' } }, name)
+  swarm.deploy('next', { db: {} }, { expiresMs: DAY_MS, data: { ...FROM_SHOP, source: 'pr' } })
+  swarm.remove('pr_db')
+  swarm.pass(MINUTE_MS)
+  const remove = { nodeId, canWait: false, awaitedId: '' }
+  swarm.ask({ kind: 'remove', remove }, 'pr_data')
+
+  expect(swarm.volume('other').previewCopy).toMatchObject(mark)
+  expect(swarm.volume('shop_data').previewCopy).toBeUndefined()
+  expect(listCopyGrants(swarm.view, 'next_data')).toEqual(['data-from=pr', 'data-from=shop'])
+  expect(swarm.volume('pr_data')).toMatchObject({ nodeId: '', previewCopy: mark })
 })
 
 /** Each return has the ages of its end and of its target. The backup is from before the last one. */
@@ -593,7 +653,7 @@ test.each([[[]], [['host']], [['pr_net', 'shop_net']]])(
       expect(act).toThrow(/must not reach the outside/)
     const open = new Swarm().preview(
       { db: {}, web },
-      { data: { ...FROM_SHOP, allowsOutbound: true } },
+      { data: { ...FROM_SHOP, allowsOutbound: true }, allowsShared: true, isPublic: true },
     )
     expect(open.where('pr_web')).toHaveLength(1)
   },

@@ -15,7 +15,12 @@ import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { limitText } from '../model/following/state.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { markLeftover } from '../model/networks.ts'
-import { findCleaner, formatJobName, toCleaningJob } from '../model/stack-settings/cleaning-job.ts'
+import {
+  cleans,
+  findCleaner,
+  formatJobName,
+  toCleaningJob,
+} from '../model/stack-settings/cleaning-job.ts'
 import { isSealed } from '../model/stack-settings/preview-data.ts'
 import { getPreviewState, type PreviewSettings } from '../model/stack-settings/previews.ts'
 import { putSettings } from '../model/stack-settings/settings.ts'
@@ -102,6 +107,8 @@ function beginJob(work: Work): readonly Change[] | string {
       : `stack ${data.source} no longer has the cleaning job ${data.job}`
   const context = { now, wallMs, random, caller: emptyCaller, managers: [] }
   const job = toCleaningJob(view, cleaner, settings, data)
+  const missed = copies.find((copy) => copy.isCleaned && !cleans(job, copy))
+  if (missed !== undefined) return `the cleaning job ${data.job} no longer writes to ${missed.name}`
   // A task without networks reaches the outside through its host, so the job is alone on one.
   const labels = new Map([
     [CLEANING_LABEL, settings.stack],
@@ -115,7 +122,9 @@ function beginJob(work: Work): readonly Change[] | string {
   const spec = { ...job, task: job.task && { ...job.task, networks } }
   const { changes, reply } = createService(draft.view, { spec }, context)
   const begun = { job: cleaner.spec?.annotations?.name ?? '', jobServiceId: reply.id ?? '' }
-  return [...draft.changes, ...changes, ...put(work, { ...begun, copies, state: 'cleaning' })]
+  const marked = copies.map((copy) => ({ ...copy, isCleaned: cleans(job, copy) }))
+  const next = put(work, { ...begun, copies: marked, state: 'cleaning' })
+  return [...draft.changes, ...changes, ...next]
 }
 
 function awaitJob(work: Work): readonly Change[] | string {

@@ -52,6 +52,7 @@ class Swarm extends ListingSwarm {
       ...emptyStackDeploy,
       name,
       expiresMs: LIFETIME_MS,
+      allowsShared: wanted.external === true,
       services: [{ ...spec, annotations: named('db') }],
       secrets: [{ ...emptySecretSpec, annotations: named('key'), data: Uint8Array.of(1) }],
       networks: [{ ...emptyNetworkSpec, annotations: named('net'), driver: 'overlay' }],

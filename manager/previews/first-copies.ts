@@ -1,6 +1,6 @@
 /** Begins the restores that give a preview its copies. `data.ts` waits for them. */
 
-import { PREVIEW_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { COPY_LABEL, PREVIEW_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'
@@ -38,7 +38,7 @@ export function beginCopies(
 function newSealedVolume(
   { view, random }: Round,
   { stack, preview }: PreviewSettings,
-  { id: dataId, source }: PreviewData,
+  { id: dataId, source, earlierSources, passwordHash, isPublic }: PreviewData,
   name: string,
 ): SwarmVolume {
   const scope = new Map([[STACK_LABEL, stack]])
@@ -56,8 +56,10 @@ function newSealedVolume(
     ...(mount?.volumeLabels ?? scope),
     [PREVIEW_LABEL, preview.id],
     [SEALED_LABEL, dataId],
+    [COPY_LABEL, source],
   ])
-  const previewCopy = { dataId, source, labels, isReleased: false }
+  const mark = { source, earlierSources, passwordHash, isPublic }
+  const previewCopy = { ...mark, dataId, labels, isReleased: false }
   // The declared settings apply after the cleaning, because they could ask for backups.
   const unset = { settings: undefined, declared: undefined, stated: undefined }
   return { ...volume, ...unset, previewCopy, needsRestore: true }

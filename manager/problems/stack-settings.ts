@@ -1,8 +1,13 @@
 /** Finds the stacks whose services lack the stored variables, and previews that are stuck. */
 import { MINUTE_MS } from '../../lib/clock.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import { listEntrances } from '../../rules/routes/entrances.ts'
 import { CLAIMS } from '../model/claims/table.ts'
 import { findBranch } from '../model/following/branches.ts'
+import { hasOwnLogin, PREVIEW_USER } from '../model/routes/logins.ts'
+import { toServedSite } from '../model/routes/sites.ts'
 import { formatNames } from '../model/routes/status.ts'
+import { getCopies, LOCKED } from '../model/stack-settings/copy-marks.ts'
 import {
   describeRemoval,
   getPreviewState,
@@ -58,11 +63,45 @@ export function listLosingPreviews(view: View, name: string): readonly string[] 
 }
 
 export function findPreviewProblems({ view }: Facts): readonly Problem[] {
-  return listPreviews(view).flatMap((settings): readonly Problem[] => {
-    const found = checkPreview(view, settings)
-    const subject = subjectOfStack(settings.stack)
-    return found ? [{ check: 'services', severity: 'warning', subject, ...found }] : []
-  })
+  const toProblems = (stack: string, found: Finding | undefined): readonly Problem[] =>
+    found
+      ? [{ check: 'services', severity: 'warning', subject: subjectOfStack(stack), ...found }]
+      : []
+  const services = getCopies(view).isEmpty ? [] : view.services.list()
+  return [
+    ...listPreviews(view).flatMap((each) => toProblems(each.stack, checkPreview(view, each))),
+    ...[...Map.groupBy(services, findStackName)].flatMap(([stack, group]) =>
+      stack === undefined ? [] : toProblems(stack, checkPassword(view, stack, group)),
+    ),
+  ]
+}
+
+/** A copy of the previous release has no password, and one that a login has guarded has no known one. */
+function checkPassword(
+  view: View,
+  stack: string,
+  services: readonly Service[],
+): Finding | undefined {
+  const marks = getCopies(view).ofStack(stack)
+  const mark = marks.find(({ isPublic, passwordHash }) => !isPublic && passwordHash === '')
+  const sites = marks.length === 0 ? [] : services.map((service) => toServedSite(view, service))
+  const routes = sites.flatMap(listEntrances).map(({ route }) => route)
+  const fix = `run 'tsswarm stack password ${stack}', or deploy the stack with --public if anybody may see that data`
+  if (mark !== undefined && !routes.every(hasOwnLogin))
+    return {
+      key: `preview ${stack} open`,
+      title: `stack ${stack} shows data of stack ${mark.source} without a login`,
+      cause: 'an earlier release has made its copy',
+      fix: `remove its published ports and ${fix}`,
+    }
+  if (!routes.some(({ users }) => users.get(PREVIEW_USER) === LOCKED)) return undefined
+  return {
+    key: `preview ${stack} locked`,
+    title: `nobody has the password of stack ${stack}`,
+    cause:
+      "it has a copy of another stack's data, and the login of previews has ended or the swarm was restored",
+    fix,
+  }
 }
 
 function checkPreview(view: View, settings: PreviewSettings): Finding | undefined {

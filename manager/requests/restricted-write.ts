@@ -43,7 +43,7 @@ import { checkBranchScope } from '../model/following/branches.ts'
 import { findBuilderMark } from '../model/images/builders.ts'
 import { checkLoginChange } from '../model/logins/rights.ts'
 import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
-import { findPreviewData } from '../model/stack-settings/preview-data.ts'
+import { listReachedGrants } from '../model/stack-settings/copy-marks.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { readSettings } from '../model/stack-settings/settings.ts'
 import { listStackServices } from '../model/stacks.ts'
@@ -365,9 +365,8 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
 
 function checkUse(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   // A route or a port would show the data, although the containers stay as they are.
-  const data = findPreviewData(write.after, labelsOf(is).get(STACK_LABEL))
-  if (data)
-    checkGrants(write.caller, [`data-from=${data.source}`], `deploy service ${nameOfSpec(is)}`)
+  const grants = [...listReachedGrants(write.before, was), ...listReachedGrants(write.after, is)]
+  checkGrants(write.caller, grants, `deploy service ${nameOfSpec(is)}`)
   checkDeclared(write.after, write.caller, was, is)
   checkWorkload(write, was, is)
 }

@@ -74,7 +74,9 @@ import {
 } from './stack-revisions.ts'
 import { checkAuthors } from './stack-settings/authors.ts'
 import { checkPreviewData, withCopies } from './stack-settings/preview-data.ts'
+import { allowShared } from './stack-settings/preview-sharing.ts'
 import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
+import { makePublic } from './stack-settings/private-copies.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
@@ -92,7 +94,7 @@ export function checkStackName(name: string): void {
 }
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
-  const handled = withCopies(view, given, deploy(view, given, context))
+  const handled = withCopies(view, given, deploy(view, given, context), context)
   checkAuthors(view, given, handled.changes, context)
   return handled
 }
@@ -139,6 +141,8 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   })
   const stack = { name, services, lacksVolumes }
   outcomes.push(...deployServices(draft, stack, faults, context), ...removed)
+  faults.refusals.attempt(() => draft.apply(makePublic(draft.view, request, context)))
+  faults.refusals.attempt(() => draft.apply(allowShared(draft.view, request, context.random)))
   // These checks need the services as they would be stored.
   if (faults.refusals.isEmpty)
     faults.refusals.attempt(() => {
@@ -154,8 +158,8 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
     request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
   const revision = { name, reason: context.reason ?? '', files: request.files, filesAuthor }
   addRevision(draft, revision, occasionOf(saved, context), context.random)
-  checkPreviewData(view, draft.changes)
-  return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
+  const changes = mergeChanges(draft.changes)
+  return { changes, reply: { id: name, objectChanges, formerRevision } }
 }
 
 /** Stores what the deployment changes in the stack's settings, and returns them. */
@@ -244,6 +248,7 @@ export function planDeployment(
   context: HandlerContext,
 ): PlannedChanges {
   const { changes, reply } = deploy(view, request, context)
+  checkPreviewData(view, changes)
   return { outcomes: reply.objectChanges ?? [], changes, after: viewAfter(view, changes) }
 }
 

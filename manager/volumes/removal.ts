@@ -50,6 +50,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     withheld: volume.withheld,
     production,
     imported: volume.imported,
+    previewCopy: volume.previewCopy,
     checkpoints,
     removedCheckpoints,
     lastEpoch: series,

@@ -39,6 +39,7 @@ import { withGoodCopy } from '../model/damage/difference.ts'
 import { getNode, nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
+import { withMarkOf } from '../model/stack-settings/copy-marks.ts'
 import { describeSeal } from '../model/stack-settings/preview-data.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
@@ -387,7 +388,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const
   const begun = beginOperation(
     moment,
-    [{ ...volume, labels, needsRestore: volume.nodeId === '' }],
+    [withMarkOf(view, { ...volume, labels, needsRestore: volume.nodeId === '' }, sourceName)],
     () => ({ ...plan, backup, sourceName, snapshot, terms }),
   )
   return store(view, begun, [
@@ -415,7 +416,7 @@ function copyCheckpoint(moment: Moment, volume: SwarmVolume, request: VolumeRest
   const labels = volume.labels.size > 0 ? volume.labels : source.labels
   const begun = beginOperation(
     moment,
-    [{ ...volume, labels, needsRestore: !volume.nodeId }],
+    [withMarkOf(view, { ...volume, labels, needsRestore: !volume.nodeId }, sourceName)],
     () => plan,
   )
   return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])

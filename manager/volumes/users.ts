@@ -19,6 +19,7 @@ import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isProduction } from '../model/production.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
+import { findNodeMark } from '../model/stack-settings/copy-marks.ts'
 import { isSealed } from '../model/stack-settings/preview-data.ts'
 import { isPreviewVolume, listPrefixes } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
@@ -55,7 +56,7 @@ export function reconcileUsers(
   mounted: readonly Use[],
 ): Change | undefined {
   const stored = findVolume(view, name)
-  const former = stored ?? { ...emptySwarmVolume, name }
+  const former = stored ?? { ...emptySwarmVolume, name, previewCopy: findNodeMark(view, name) }
   const uses = sortUses(former, mounted)
   const labels = (uses[0] && findLabels(view, former, uses[0].service)) ?? former.labels
   const known = withLabels(view, former, labels)

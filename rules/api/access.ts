@@ -105,6 +105,7 @@ const AuditEntry = object(
     Expires: about(text, 'the lifetime that a deployment gives to a preview'),
     DataFrom: about(text, 'the stack whose data a preview has asked for'),
     Outbound: about(flag, 'whether that preview may reach the outside'),
+    Allowed: about(list(text), 'what else the deployment of a preview has allowed, such as public'),
     AcceptedLosses: about(list(text), 'the volumes whose loss the request has accepted'),
     Reason: about(text, 'why the request was denied or ended'),
     Skipped: about(integer, "the caller's similar requests that were left out before this one"),

@@ -59,7 +59,13 @@ const PreviewDataJson = object(
     Copies: list(
       object(
         { Volume: text, SourceVolume: text, Node: text, Bytes: integer, CopiedBytes: integer },
-        { Time: about(time, 'the time of the data, once it is known') },
+        {
+          Time: about(time, 'the time of the data, once it is known'),
+          Cleaned: about(
+            flag,
+            'whether the job can write to all of it; absent if that is not known',
+          ),
+        },
       ),
     ),
   },
@@ -78,7 +84,9 @@ const NOTES = {
 }
 const Revision = about(integer, 'the number of the last deployment, or 0')
 const Refusal = about(text, 'for a plan: why the caller may not carry it out')
+const Password = about(text, 'the new password of the user preview. It is shown only this once')
 const DETAILS = {
+  Password,
   ...NOTES,
   Refusal,
   Data,
@@ -143,6 +151,10 @@ const DataFrom = about(text, 'the stack of whose volumes a new preview gets copi
 const DATA_OPTIONS = {
   DataAtMs: about(count, 'take the data from this time or before it, in milliseconds since 1970'),
   AllowOutbound: about(flag, 'lets a preview with data reach the outside'),
+  AllowUncleaned: about(flag, 'lets a preview get copies that no cleaning job mounts'),
+  AllowInconsistent: about(flag, 'lets a preview get copies from different instants'),
+  AllowShared: about(flag, 'lets a preview use external volumes, networks and secrets'),
+  Public: about(flag, "lets visitors see the stack's copied data without a password"),
 }
 
 const ECHOED = 'changes nothing, so that a client can send back what `GET /stacks/:name` returns'
@@ -273,6 +285,10 @@ export const STACKS = {
         ...DATA_OPTIONS,
         RouteEdit: about(RouteEdit, "the preview's routes; it gets none of the source's"),
         LeaveVolumes: about(texts, 'the volumes that begin without a copy'),
+        CopySecrets: about(
+          flag,
+          "lets the preview get the source's variables, secrets and configs",
+        ),
       },
     ),
     reply: StackChanges,
@@ -300,6 +316,13 @@ export const STACKS = {
       ...NOTES,
     }),
     isPatient: true,
+  },
+  'POST /stacks/:name/password': {
+    id: 'renewStackPassword',
+    permission: 'stack:update',
+    summary: "Gives a stack's copied data a new password, also if it was public",
+    reply: object({ Name: text, ...NOTES }, { Password }),
+    refusals: { 404: "the stack has no copy of another stack's data" },
   },
   'DELETE /stacks/:name/expiry': {
     id: 'keepStack',

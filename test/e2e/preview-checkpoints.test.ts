@@ -57,6 +57,7 @@ test("previews copy the newest checkpoint or an earlier one, on the mirror's nod
   await cluster.call(cluster.host(1), 'POST', '/tsswarm/v1/stacks/new/preview', {
     DataFrom: 'shop',
     ExpiresSeconds: 3_600,
+    CopySecrets: true,
   })
   await cluster.untilRunning(cluster.host(1), 'new_app', 1)
 

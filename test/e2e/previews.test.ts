@@ -71,6 +71,7 @@ function deploy(name: string, home: Host, lifetime: string): Promise<string> {
     path,
     '--expires',
     lifetime,
+    '--allow-shared',
     '--route',
     route,
     name,

@@ -71,7 +71,9 @@ test('Name a cleaning job', async ({ task }) => {
 test('Try the migration', async ({ task }) => {
   const output = await guide.follow(task.name)
 
-  expect(output).toMatch(/shop_clean: has cleaned the copies.*is duplicated.*rehearsal has failed/s)
+  expect(output).toMatch(
+    /shop_clean: has cleaned shop-pr-42_data.*is duplicated.*rehearsal has failed/s,
+  )
   expect(output).toContain('2@example.invalid')
   expect(findPersonalData()).toBe('')
   const rows = await run(
@@ -111,12 +113,20 @@ test('a preview answers its route and a forwarded port, and reaches the outside 
   const callOut = async (name: string): Promise<string> =>
     (await attempt('task', 'exec', `${name}_web.1`, 'timeout', '3', 'wget', '-qO-', url)).stdout
 
-  await run(...toDeployment('closed', '--detach', '--route', 'web=closed.test:80,http=only'))
+  const routed = toDeployment(
+    'closed',
+    '--json',
+    '--detach',
+    '--route',
+    'web=closed.test:80,http=only',
+  )
+  const auth = `preview:${JSON.parse(await run(...routed)).Password}`
   await run(...toDeployment('open', '--allow-outbound'))
 
   await expect
-    .poll(() => visit({ host: address, headers: { host: 'closed.test' } }), SLOW)
+    .poll(() => visit({ host: address, headers: { host: 'closed.test' }, auth }), SLOW)
     .toMatch(/^\d+\n$/)
+  expect(await visit({ host: address, headers: { host: 'closed.test' } })).not.toMatch(/^\d+\n$/)
   await guide.forward('closed_web', '18484:80')
   expect(await visit({ host: '127.0.0.1', port: 18_484 })).toMatch(/^\d+\n$/)
   expect([await callOut('closed'), await callOut('open')]).toEqual(['', 'outside'])

@@ -363,6 +363,7 @@ test('the description lists programs and named volumes, and says if the list is 
     backupSets: true,
     syncsBlockFiles: true,
     lateSyncs: new Map(),
+    copySources: new Map(),
     roomBytes: expect.any(Number),
     filling: new Map(),
     isPartial: false,

@@ -11,10 +11,18 @@ export function describeData({ Source, State, Copies, Job, Error: error, AllowsO
   const [copied, total] = /** @type {const} */ (['CopiedBytes', 'Bytes']).map((key) =>
     formatBytes(Copies.reduce((sum, copy) => sum + copy[key], 0)),
   )
+  const [cleaned, uncleaned] = [true, false].map((value) =>
+    Copies.filter(({ Cleaned }) => Cleaned === value)
+      .map(({ Volume }) => Volume)
+      .join(', '),
+  )
+  const rest = Job && uncleaned ? ` No job cleans ${uncleaned}.` : ''
   const progress = {
     copying: `It is being copied (${copied} of ${total}).`,
-    cleaning: `${Job} is cleaning it, and nothing else can read it yet.`,
-    ready: Job ? `${Job} has cleaned it.` : 'No job has cleaned it.',
+    cleaning: `${Job} is cleaning ${cleaned || 'the copies that it mounts'}, and nothing else can read it yet.`,
+    ready: Job
+      ? `${Job} has cleaned ${cleaned || 'the copies that it mounts'}.`
+      : 'No job has cleaned it.',
   }
-  return `${origin} ${progress[State]} The preview ${AllowsOutbound ? 'can' : 'cannot'} reach the outside.`
+  return `${origin} ${progress[State]}${rest} The preview ${AllowsOutbound ? 'can' : 'cannot'} reach the outside.`
 }

@@ -1,5 +1,5 @@
 /** The dialogs of `points.js`. They make a checkpoint, go back, and open a point as a copy. */
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import { ApiError, call, withLosses } from '../data/api.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
@@ -13,12 +13,20 @@ import { Checkbox, Field, SelectField, useForm } from '../widgets/fields.js'
 import { useLoaded } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { afterTyping } from '../widgets/plan.js'
+import { PasswordDialog, usePassword } from './stack-preview.js'
 import { change } from './volume-actions.js'
 
 /** @import { ClusterState } from '../model/cluster-state.js' */
 /** @import { Subject } from '../model/points.js' */
 /** @typedef {{ state: ClusterState, subject: Subject, onClose: () => void }} Props */
 /** @typedef {Props & { point: string, asOf: string }} PointProps */
+
+const ALLOWANCES = {
+  CopySecrets: 'Copy the secrets, variables and configs (CopySecrets)',
+  AllowUncleaned: 'Copy volumes that no job cleans (--allow-uncleaned)',
+  AllowShared: 'Use external volumes, networks and secrets (--allow-shared)',
+  AllowInconsistent: 'Accept copies from different instants (--allow-inconsistent)',
+}
 
 const LIFETIMES = [
   ['3600', '1 hour'],
@@ -106,6 +114,15 @@ export function PreviewDialog({ state, subject, point, asOf, onClose }) {
   const suggested = suggestName(subject.name, new Date(asOf), taken)
   const [form, bind] = useForm({ name: suggested, seconds: '86400' })
   const name = form.name.trim()
+  const [allowed, setAllowed] = useState(
+    /** @type {{ [key in keyof typeof ALLOWANCES]?: boolean }} */ ({}),
+  )
+  const isCreated = useRef(false)
+  const close = () => {
+    onClose()
+    if (isCreated.current) location.hash = href('stacks', name)
+  }
+  const { password, keep, finish } = usePassword(close)
   const back = usePlan(subject, point)
   const Revision = back.value?.Revision
   const body = {
@@ -113,6 +130,7 @@ export function PreviewDialog({ state, subject, point, asOf, onClose }) {
     DataAtMs: Date.parse(asOf),
     ExpiresSeconds: Number(form.seconds),
     Revision,
+    ...allowed,
   }
   const planned = useLoaded(
     async (signal) => {
@@ -120,20 +138,27 @@ export function PreviewDialog({ state, subject, point, asOf, onClose }) {
       await afterTyping()
       return call('POST /stacks/:name/preview', { name, plan: true, body }, { signal })
     },
-    [Revision, name, form.seconds],
+    [Revision, name, form.seconds, allowed],
   )
   const plan = planned.value
   const error = back.error || planned.error || plan?.Refusal || ''
   const run = async () => {
-    await call('POST /stacks/:name/preview', { name, body })
+    keep((await call('POST /stacks/:name/preview', { name, body })).Password)
+    isCreated.current = true
     notify('running', `Created the preview ${name}.`)
-    location.hash = href('stacks', name)
   }
+  if (password)
+    return html`<${PasswordDialog} stack=${name} password=${password} onClose=${close} />`
+  const boxes = Object.entries(ALLOWANCES).map(([key, label]) => {
+    const onValue = (/** @type {boolean} */ isOn) => setAllowed({ ...allowed, [key]: isOn })
+    return html`<${Checkbox} label=${label} isOn=${Reflect.get(allowed, key) === true} onValue=${onValue} />`
+  })
   return html`
-    <${ActionDialog} title=${`Open a preview of ${subject.name}`} verb="Open the preview" run=${plan && run} onClose=${onClose}>
-      <p>The preview gets ${Revision && `revision ${Revision} and `}the newest data that can be copied, up to ${formatTime(asOf)}. It gets copies of the secrets, but no routes. ${subject.name} stays as it is.</p>
+    <${ActionDialog} title=${`Open a preview of ${subject.name}`} verb="Open the preview" run=${plan && run} onClose=${finish}>
+      <p>The preview gets ${Revision && `revision ${Revision} and `}the newest data that can be copied, up to ${formatTime(asOf)}. It gets no routes, and later ones need a login. ${subject.name} stays as it is.</p>
       <${Field} label="Name" required ...${bind('name')} />
       <${SelectField} label="Expires after" options=${LIFETIMES} ...${bind('seconds')} />
+      ${boxes}
       <div class="preview plan">
         <${ErrorBox} error=${error} />
         ${back.consent}

@@ -1,11 +1,13 @@
 /** Shows when a preview expires, and lets the user keep it or remove it now (docs/previews.md). */
+import { useRef, useState } from 'preact/hooks'
 import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { formatDuration } from '../model/format.js'
 import { describeData } from '../model/preview-data.js'
-import { ActionDialog, DialogButton } from '../widgets/dialog.js'
+import { Copyable } from '../widgets/basics.js'
+import { ActionDialog, DialogButton, NoteDialog } from '../widgets/dialog.js'
 import { usePolled } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 
@@ -47,6 +49,8 @@ export function PreviewBox({ stack, updatedMs }) {
       ${preview.Data && html`<p>${describeData(preview.Data)}</p>`}
       ${may('stack:update', labels) && html`<${DialogButton} label="Keep" dialog=${KeepDialog} ...${{ stack, reload }} />`}
       ${' '}
+      ${preview.Data && may('stack:update', labels) && html`<${DialogButton} label="New password" dialog=${RenewDialog} stack=${stack} />`}
+      ${' '}
       ${may('stack:delete', labels) && html`<${DialogButton} label="Expire now" look="risky" dialog=${ExpireDialog} ...${{ stack, preview }} />`}
     </div>`
 }
@@ -56,6 +60,46 @@ function describeVolumes({ Volumes }) {
   return Volumes.length === 0
     ? 'No volume goes with it.'
     : `The data in ${Volumes.join(', ')} is deleted.`
+}
+
+/** @param {{ stack: string, password: string, onClose: () => void }} props */
+export function PasswordDialog({ stack, password, onClose }) {
+  return html`
+    <${NoteDialog} title=${`The password of ${stack}`} onClose=${onClose}>
+      <p class="box waiting">Visitors log in as <code>preview</code>. Copy the password now. It is shown only once.</p>
+      <${Copyable} text=${password} what="password" />
+    <//>`
+}
+
+/**
+ * Keeps a dialog open for the password that its action has made.
+ * @param {() => void} onClose
+ */
+export function usePassword(onClose) {
+  const [password, setPassword] = useState('')
+  const made = useRef('')
+  return {
+    password,
+    keep: (/** @type {string | undefined} */ text) => {
+      made.current = text ?? ''
+    },
+    finish: () => (made.current === '' ? onClose() : setPassword(made.current)),
+  }
+}
+
+/** @param {{ stack: string, onClose: () => void }} props */
+function RenewDialog({ stack, onClose }) {
+  const { password, keep, finish } = usePassword(onClose)
+  if (password) return html`<${PasswordDialog} ...${{ stack, password, onClose }} />`
+  const run = async () => {
+    const { Password, Notes } = await call('POST /stacks/:name/password', { name: stack })
+    if (Password === undefined) notify('running', Notes.join(' '))
+    keep(Password)
+  }
+  return html`
+    <${ActionDialog} title=${`Give ${stack} a new password`} verb="Make a password" words=${['stack', 'password', stack]} run=${run} onClose=${finish}>
+      <p>The old password stops working. If the copied data was public, it becomes private.</p>
+    <//>`
 }
 
 /** @param {{ stack: string, reload: () => void, onClose: () => void }} props */

@@ -8,7 +8,8 @@ import { addBackedUpVolume, reportJobs } from '../../../test/volume-world.ts'
 const STACKS = '/tsswarm/v1/stacks'
 const CI = { Role: 'operator', Stacks: ['shop-pr-*'] }
 const GRANTED = { ...CI, Grants: ['data-from=shop'] }
-const WITH_DATA = { ExpiresSeconds: 30 * 86_400, DataFrom: 'shop' }
+const WITH_DATA = { ExpiresSeconds: 30 * 86_400, DataFrom: 'shop', AllowUncleaned: true }
+const COPIED = { ...WITH_DATA, CopySecrets: true }
 const File = { Name: 'key', UID: '0', GID: '0', Mode: 256 }
 
 const mount = (Source: string) => ({ Mounts: [{ Type: 'volume', Source, Target: '/d' }] })
@@ -144,8 +145,8 @@ test('a stored revision becomes a preview with its own objects, and without the 
   await world.succeed(`POST ${STACKS}/shop`, { ...toBody('shop', 'db:2'), RouteEdit })
   const show = async (name: string) => JSON.stringify(await world.succeed(`GET ${STACKS}/${name}`))
 
-  await world.succeed(`POST ${STACKS}/old/preview`, { ...WITH_DATA, Revision: 1 })
-  const reply = await world.succeed(`POST ${STACKS}/now/preview`, WITH_DATA)
+  await world.succeed(`POST ${STACKS}/old/preview`, { ...COPIED, Revision: 1 })
+  const reply = await world.succeed(`POST ${STACKS}/now/preview`, COPIED)
 
   expect(member(reply, 'Data')).toMatchObject({ Copies: [{ Volume: 'now_data' }] })
   expect(await show('old')).toMatch(/"Internal":true.*"Image":"db:1".*"SecretName":"old_key"/)
@@ -159,7 +160,7 @@ test('a stored revision becomes a preview with its own objects, and without the 
 test("the preview of a revision needs the right to deploy its source, because it gets that stack's secrets", async () => {
   const world = await start()
   const ask = async (wanted: object) =>
-    (await (await world.asNew(wanted))(`POST ${STACKS}/shop-pr-1/preview`, WITH_DATA)).status
+    (await (await world.asNew(wanted))(`POST ${STACKS}/shop-pr-1/preview`, COPIED)).status
   const Stacks = ['shop', 'shop-pr-*']
 
   expect([

@@ -26,6 +26,7 @@ import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../rules/stack/stored-env.t
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
+import { describeAccess } from '../../stacks/preview-data.ts'
 import {
   describeKeeping,
   describeStaying,
@@ -79,6 +80,11 @@ export const stackSettingsRoutes: readonly Route[] = [
       Notes: describeKeeping(view, name),
       Warnings: listKeepingWarnings(view, name),
     }
+  }),
+  serve('POST /stacks/:name/password', async (api, _ask, { name }) => {
+    const { password } = await write(api, name, { kind: 'password', password: {} })
+    const Notes = describeAccess(await api.backend.read('stale'), name, password)
+    return { Name: name, Password: password || undefined, Notes, Warnings: [] }
   }),
   serve('POST /stacks/:name/expire', async (api, _ask, { name }) => {
     const Notes = describeStaying(await api.backend.read('linearizable'), name)

@@ -74,10 +74,11 @@ export const stackRoutes: readonly Route[] = [
   }),
   serve('POST /stacks/:name/preview', async (api, ask, { name, plan, body }) => {
     const view = await api.backend.read('linearizable')
-    const { Revision: revision = 0, ...options } = body
+    const { Revision: revision = 0, CopySecrets: copiesSecrets = false, ...options } = body
+    const wanted = { source: body.DataFrom, name, revision, copiesSecrets }
     const request = await api.backend.runPlan(() => ({
       ...readDeployment(view, name, options),
-      ...readRevisionObjects(view, ask.caller, { source: body.DataFrom, name, revision }),
+      ...readRevisionObjects(view, ask.caller, wanted),
     }))
     return (plan ? describeDeployment : applyDeployment)(api, ask, request)
   }),

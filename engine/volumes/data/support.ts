@@ -2,6 +2,7 @@
 
 import { access, constants, opendir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { COPY_LABEL } from '../../../lib/docker/labels.ts'
 import type { Log } from '../../../lib/log.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
@@ -101,6 +102,12 @@ export class Support {
       checkpoints: KNOWS_SYSTEM_CALLS,
       syncsBlockFiles: true,
       lateSyncs: syncs.listLate(),
+      copySources: new Map(
+        all.flatMap(({ name, labels }) => {
+          const source = labels.get(COPY_LABEL)
+          return source === undefined ? [] : [[name, source]]
+        }),
+      ),
     }
   }
 

@@ -45,6 +45,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
     deployStack.Secrets listVolumeBackups.passwordSecret listVolumeBackups.credentialsSecret`,
   'it is the value of a secret, and names nothing': `SignInClient.secret finishSignIn.Secret
     createToken.People.ClientSecret updateToken.People.ClientSecret`,
+  'it only allows a copy, and names nothing': 'previewStackRevision.CopySecrets',
   'a client sends it back, and it changes nothing': 'deployStack.Registries.PasswordSecret',
   'it records where bind mounts have run, and those need a grant': 'FolderUse.paths',
   'it is a mark of a migration, and names nothing': 'Node.hadOpenPorts',

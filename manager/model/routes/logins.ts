@@ -1,7 +1,8 @@
 /**
  * Finds the logins in front of a route, and the services that answer for them (docs/logins.md). The
- * login of previews is in no label, so nothing that a preview deploys can change it.
+ * login of previews and the password of a copy are in no label, so no spec can change them.
  */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route, RouteLogin, RoutingSpec } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
@@ -10,10 +11,15 @@ import { listMiddlewareLogins, parsePreviewLogin } from '../../../rules/routes/r
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { listRuleKeys } from '../claims/uses.ts'
 import { HOST_NETWORK, isNodeAllocated } from '../networks.ts'
+import { getCopies, isPrivate, LOCKED } from '../stack-settings/copy-marks.ts'
 import { findPreview } from '../stack-settings/previews.ts'
 import { findStackName } from '../stacks.ts'
 import { getRoutingSpec, listRoutes } from './routes.ts'
+
+/** The name that goes with the password of a copy. */
+export const PREVIEW_USER = 'preview'
 
 const previewLogins = new WeakMap<RoutingSpec, readonly RouteLogin[]>()
 
@@ -29,7 +35,22 @@ export function toServedRoute(view: View, service: Service, route: Route): Route
     ...login,
     serviceId: findLoginService(view, login)?.id ?? '',
   }))
-  return logins.length === 0 ? route : { ...route, logins }
+  if (logins.length > 0) return { ...route, logins }
+  const hash = hasOwnLogin(route) ? undefined : findPasswordHash(view, service)
+  return hash === undefined ? route : { ...route, users: new Map([[PREVIEW_USER, hash]]) }
+}
+
+export function hasOwnLogin({ users, logins }: Route): boolean {
+  return users.size + logins.length > 0
+}
+
+/** Returns the hash of the password that guards the private copies which the service reaches. */
+export function findPasswordHash(view: View, service: Service): string | undefined {
+  const hashes = getCopies(view)
+    .ofService(service)
+    .filter(isPrivate)
+    .map(({ passwordHash }) => passwordHash)
+  return hashes.find((hash) => hash !== LOCKED) ?? hashes[0]
 }
 
 /** Routers reach only the tasks of a service that has a route. */
@@ -45,9 +66,22 @@ export function listOfferedLogins(view: View): readonly RouteLogin[] {
   return [...listPreviewLogins(spec), ...listMiddlewareLogins(spec.middlewares)]
 }
 
-/** Says how visitors would reach a service of a preview without the login of previews. */
+/** Says how visitors would reach a service without the login of previews, or without a copy's password. */
 export function findLoginBypass(view: View, service: Service): string | undefined {
+  if (findPasswordHash(view, service) !== undefined)
+    return findOpening(view, service.spec) ?? findProxyOpening(view, service)
   return hasPreviewLogin(view, service) ? findOpening(view, service.spec) : undefined
+}
+
+/** A Traefik that runs as a service reaches its targets through a shared network. */
+function findProxyOpening(view: View, service: Service): string | undefined {
+  const { spec } = service
+  const isShared = spec?.task?.networks.some(
+    ({ target }) =>
+      view.networks.get(target)?.spec?.annotations?.labels.get(STACK_LABEL) !==
+      findStackName(service),
+  )
+  return spec && isShared && listRuleKeys(spec).length > 0 ? 'has a rule for Traefik' : undefined
 }
 
 function findOpening(view: View, spec: ServiceSpec | undefined): string | undefined {
@@ -66,7 +100,7 @@ function findOpening(view: View, spec: ServiceSpec | undefined): string | undefi
 export function hasPreviewLogin(view: View, service: Service): boolean {
   return (
     getRoutingSpec(view).previewLogin !== '' &&
-    findPreview(view, findStackName(service)) !== undefined
+    (findPreview(view, findStackName(service)) ?? findPasswordHash(view, service)) !== undefined
   )
 }
 

@@ -17,7 +17,7 @@ import {
   type Mount,
   type ServiceSpec,
 } from '../../../proto/gen/specs.ts'
-import type { PreviewData } from '../../../proto/gen/stack-settings.ts'
+import type { DataCopy, PreviewData } from '../../../proto/gen/stack-settings.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
@@ -99,6 +99,14 @@ export function toCleaningJob(
       placement: { ...emptyPlacement, platforms: task.placement?.platforms ?? [] },
     },
   }
+}
+
+/** Returns whether the job can change every file of the copy. */
+export function cleans(job: ServiceSpec | undefined, { name }: DataCopy): boolean {
+  return (job?.task?.container?.mounts ?? []).some(
+    ({ type, source, readOnly, volumeSubpath }) =>
+      type === 'volume' && source === name && !readOnly && volumeSubpath === '',
+  )
 }
 
 /** Returns the name of the job and of its network. The job's log stays under this name. */

@@ -28,6 +28,7 @@ import { findPlaceKey, isTraefikLabel } from '../claims/uses.ts'
 import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
+import { getCopies, isPrivate } from './copy-marks.ts'
 import { listHostClaims, PreviewClaims, toPortClaim } from './preview-claims.ts'
 import { findPreview } from './previews.ts'
 import { choosePort } from './route-labels.ts'
@@ -60,6 +61,12 @@ export function toPreviewRequest(
   return { request: isolated, notes: [...isolation.notes] }
 }
 
+function getsPassword(view: View, { name, data, isPublic }: StackDeploy): boolean {
+  const { state = 'failed' } = findPreview(view, name)?.data ?? {}
+  const isNew = data !== undefined && state === 'failed'
+  return !isPublic && (isNew || getCopies(view).ofStack(name).some(isPrivate))
+}
+
 function close(spec: NetworkSpec): NetworkSpec {
   const labels = new Map([...(spec.annotations?.labels ?? []), [CLOSED_LABEL, '']])
   return { ...spec, internal: true, annotations: { name: nameOfSpec(spec), labels } }
@@ -70,6 +77,7 @@ class Isolation {
   readonly #view: View
   readonly #stack: string
   readonly #claims: PreviewClaims
+  readonly #hasLogin: boolean
   /** The names that the request has, as `KIND NAME`. A new name must differ from all of them. */
   readonly #given: ReadonlySet<string>
   /** The sources of the mounts that are not read-only. */
@@ -77,7 +85,9 @@ class Isolation {
   readonly #renamed = new Map<string, string>()
   readonly #withoutSubnets = new Set<string>()
 
-  constructor(view: View, { name, networks, secrets, configs, services }: StackDeploy) {
+  constructor(view: View, request: StackDeploy) {
+    const { name, networks, secrets, configs, services } = request
+    this.#hasLogin = getRoutingSpec(view).previewLogin !== '' || getsPassword(view, request)
     this.#view = view
     this.#stack = name
     this.#claims = new PreviewClaims(view, name)
@@ -251,9 +261,9 @@ class Isolation {
   #withoutPorts(spec: ServiceSpec): ServiceSpec {
     const { endpoint } = spec
     // No login stands in front of a published port.
-    const hasLogin = getRoutingSpec(this.#view).previewLogin !== ''
     const dropped = (endpoint?.ports ?? []).filter(
-      (port) => hasLogin || (port.publishedPort > 0 && this.#claims.mustGiveUp(toPortClaim(port))),
+      (port) =>
+        this.#hasLogin || (port.publishedPort > 0 && this.#claims.mustGiveUp(toPortClaim(port))),
     )
     if (endpoint === undefined || dropped.length === 0) return spec
     const numbers = [...new Set(dropped.map((port) => port.publishedPort || port.targetPort))]

@@ -21,9 +21,11 @@ import {
   type Labels,
   NOBODY,
 } from '../../model/access/access.ts'
+import { checkGrants } from '../../model/access/grants.ts'
 import { type InputClaim, toClaims } from '../../model/claims/inputs.ts'
 import { CLAIMS } from '../../model/claims/table.ts'
 import { labelsOfStack } from '../../model/following/branches.ts'
+import { listReachedGrants } from '../../model/stack-settings/copy-marks.ts'
 import { findRoutedService, withStackRoutes } from '../../model/stack-settings/route-labels.ts'
 import { listStoredValues, readSettings } from '../../model/stack-settings/settings.ts'
 import type { Writer } from '../../model/stack-settings/writers.ts'
@@ -68,9 +70,11 @@ export function checkWaitingRoutes(
     const service = findRoutedService(after, stack, route)
     if (service === undefined || before.services.get(service.id) !== undefined) continue
     for (const claim of toClaims('route', route.author, getRouteName(route.text)))
-      checkAs(before, claim, service.spec?.annotations?.labels, context, (caller) =>
-        checkMentions({ ...states, caller }, undefined, toRoutedSpec(stack, [route])),
-      )
+      checkAs(before, claim, service.spec?.annotations?.labels, context, (caller) => {
+        checkMentions({ ...states, caller }, undefined, toRoutedSpec(stack, [route]))
+        // A route with a password of the author's choice would show the copied data.
+        checkGrants(caller, listReachedGrants(after, service.spec), `route to stack ${stack}`)
+      })
   }
 }
 

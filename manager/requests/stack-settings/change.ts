@@ -1,10 +1,11 @@
-/** Handles the requests that change a stack's remembered routes, stored variables or expiry. */
+/** Handles the requests that change a stack's remembered routes, variables, expiry or password. */
 import { refusal } from '../../../lib/errors.ts'
 import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import type { Handle, Handled } from '../../store/handler.ts'
 import { checkStackName } from '../stacks.ts'
 import { expirePreview, keepPreview } from './previews.ts'
+import { renewPassword } from './private-copies.ts'
 import { handleRouteEdit } from './routes.ts'
 import { withEnvEdit, withEnvRollback, withoutVariables } from './variables.ts'
 
@@ -31,6 +32,8 @@ export const handleSettingsChange: Handle<StackSettingsChange> = (view, request,
       return keepPreview(view, stack, context)
     case 'expire':
       return expirePreview(view, stack, context)
+    case 'password':
+      return renewPassword(view, stack, context)
     case undefined:
       throw refusal('this version does not know the type of the request')
     default:

@@ -3,6 +3,7 @@
  * write that would open such a preview. `manager/previews/data.ts` makes and cleans the copies.
  */
 
+import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { SEALED_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
@@ -10,13 +11,15 @@ import { newId } from '../../../lib/id.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import {
+  type DataRequest,
   emptyPreviewData,
   type Preview,
   type PreviewData,
   type StackSettings,
 } from '../../../proto/gen/stack-settings.ts'
 import { isClosedNetwork } from '../../../rules/data/closed-network.ts'
-import { findCleaner, toCleaningJob } from '../../model/stack-settings/cleaning-job.ts'
+import { cleans, findCleaner, toCleaningJob } from '../../model/stack-settings/cleaning-job.ts'
+import { findMark, getCopies, LOCKED, listSources } from '../../model/stack-settings/copy-marks.ts'
 import { chooseCopies } from '../../model/stack-settings/preview-copies.ts'
 import {
   findPreviewData,
@@ -30,11 +33,13 @@ import type { Change } from '../../store/change.ts'
 import { Draft, viewAfter } from '../../store/draft.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
+import { checkShared } from './preview-sharing.ts'
+import { checkPrivateCopies, newAccess, PUBLIC } from './private-copies.ts'
 
 /** Returns the preview with the data that a deployment asks for. `withCopies` completes new data. */
 export function withData(
   view: View,
-  { name, data: asked }: StackDeploy,
+  { name, data: asked, isPublic }: StackDeploy,
   preview: Preview | undefined,
   { random }: HandlerContext,
 ): Preview | undefined {
@@ -67,7 +72,8 @@ export function withData(
         'failed-precondition',
       )
   }
-  const data = { ...emptyPreviewData, id: newId(random), source, atWallMs }
+  const access = isPublic ? PUBLIC : { passwordHash: LOCKED }
+  const data = { ...emptyPreviewData, id: newId(random), source, atWallMs, ...access }
   return { ...preview, data: { ...data, allowsOutbound: known?.allowsOutbound ?? allowsOutbound } }
 }
 
@@ -79,7 +85,12 @@ function isErased(view: View, { id }: PreviewData): boolean {
  * Chooses the copies of a deployment that has asked for new data. This is no part of a plan's changes,
  * because the view of a token lacks the source stack.
  */
-export function withCopies(before: View, request: StackDeploy, handled: Handled): Handled {
+export function withCopies(
+  before: View,
+  request: StackDeploy,
+  handled: Handled,
+  { random }: HandlerContext,
+): Handled {
   if (request.data === undefined) return handled
   const draft = new Draft(before)
   draft.apply(handled.changes)
@@ -90,32 +101,70 @@ export function withCopies(before: View, request: StackDeploy, handled: Handled)
   if (listStackServices(view, asked.source).length === 0)
     throw refusal(`there is no stack ${asked.source} to take data from`, 'failed-precondition')
   const cleaner = findCleaner(view, asked.source)
-  const copies = chooseCopies(view, settings, asked, request.leavesVolumes)
-  const data = { ...asked, copies, job: cleaner?.spec?.annotations?.name ?? '' }
-  if (cleaner !== undefined) toCleaningJob(view, cleaner, settings, data)
+  const chosen = chooseCopies(view, settings, asked, request.leavesVolumes)
+  const job = cleaner && toCleaningJob(view, cleaner, settings, { ...asked, copies: chosen })
+  const copies = chosen.map((copy) => ({ ...copy, isCleaned: cleans(job, copy) }))
+  const named = { ...asked, copies, job: cleaner?.spec?.annotations?.name ?? '' }
+  checkAllowed(named, request.data)
+  const marks = copies.flatMap(({ sourceName }) => findMark(view, sourceName) ?? [])
+  const earlierSources = [...new Set(marks.flatMap(listSources))]
+  const { access, password } = asked.isPublic
+    ? { access: PUBLIC, password: '' }
+    : newAccess(view, random)
+  const data = { ...named, earlierSources, ...access }
   // A large write takes several log entries, and none may store the data without its copies.
   const changes = handled.changes.map((change) =>
     change.table === 'stackSettings' && change.kind !== 'remove' && change.object.id === settings.id
       ? { ...change, object: { ...change.object, preview: { ...settings.preview, data } } }
       : change,
   )
-  return { ...handled, changes }
+  return { changes, reply: { ...handled.reply, password } }
 }
 
-/** Throws if a write would get at copies before their cleaning, or let a preview reach the outside. */
+function checkAllowed({ source, job, copies }: PreviewData, request: DataRequest): void {
+  const uncleaned = copies.filter(({ isCleaned }) => !isCleaned).map(({ name }) => name)
+  const refusals = new Refusals()
+  const refuse = (message: string): void => refusals.add(refusal(message, 'failed-precondition'))
+  const cause = job
+    ? `the cleaning job ${job} cannot write to all of that: mount it in the job`
+    : `stack ${source} has no cleaning job: give it one`
+  if (uncleaned.length > 0 && !request.allowsUncleaned)
+    refuse(
+      `${uncleaned.join(', ')} would get production's data uncleaned, because ${cause}, or begin without a copy with --leave-volume NAME, or add --allow-uncleaned`,
+    )
+  if (copies.some(({ isApart }) => isApart) && !request.allowsInconsistent)
+    refuse(
+      `${copies.map(({ sourceName }) => sourceName).join(', ')} have no point from one instant, so one copy could name data that another one lacks: ${request.atWallMs ? `choose a point of 'tsswarm stack timeline ${source}'` : `first run 'tsswarm stack checkpoint ${source}'`}, or add --allow-inconsistent`,
+    )
+  refusals.throwAny()
+}
+
+/** Throws if a write would open a copy, or let a preview reach the outside or share something. */
 export function checkPreviewData(before: View, changes: readonly Change[]): void {
   const services = changes.flatMap((change) =>
     change.table === 'services' && change.kind !== 'remove' ? change.object : [],
   )
   for (const service of services) checkNotCleaning(before.services.get(service.id), service)
   const hasSettings = changes.some(({ table }) => table === 'stackSettings')
-  if (!hasSettings && (services.length === 0 || listPreviews(before).length === 0)) return
+  const hasCopies = changes.some(
+    (change) => change.table === 'volumes' && change.kind !== 'remove' && change.object.previewCopy,
+  )
+  const isRelevant = (): boolean => listPreviews(before).length > 0 || !getCopies(before).isEmpty
+  if (!hasSettings && !hasCopies && (services.length === 0 || !isRelevant())) return
   const after = viewAfter(before, changes)
   for (const settings of hasSettings ? listPreviews(before) : [])
     checkStillSealed(settings, findPreview(after, settings.stack))
   for (const service of services.flatMap(({ id }) => after.services.get(id) ?? []))
     for (const each of [service, before.services.get(service.id)])
       checkConfined(after, each && findStackName(each), service)
+  const stacks = new Set([
+    ...changes.flatMap((change) =>
+      change.table === 'stackSettings' && change.kind !== 'remove' ? change.object.stack : [],
+    ),
+    ...services.flatMap((each) => findStackName(each) ?? []),
+  ])
+  checkPrivateCopies(before, after, stacks)
+  for (const stack of stacks) checkShared(before, after, stack)
 }
 
 /** Only the control loop makes such a job. A request may renew its credentials, or remove it. */

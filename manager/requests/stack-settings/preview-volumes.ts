@@ -93,7 +93,7 @@ function checkOwnData(view: View, stack: string, services: readonly Service[]): 
         continue
       if (claims.isForeign(mount))
         throw refusal(
-          `service ${spec?.annotations?.name}: a preview must not write to ${source}, which is in use outside of it: mount it read-only, or declare an external volume in the Compose file`,
+          `service ${spec?.annotations?.name}: a preview must not write to ${source}, which is in use outside of it: mount a folder read-only, or deploy an external volume with --allow-shared`,
           'failed-precondition',
         )
     }

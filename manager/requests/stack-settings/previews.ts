@@ -113,6 +113,7 @@ function toCurrent(view: View, settings: StackSettings, { random }: HandlerConte
     volumes: listLostVolumes(view, stack).map(({ name }) => name),
     wasOrdinary: known === undefined && listStackServices(view, stack).length > 0,
     data: known?.data,
+    shared: known?.shared ?? [],
     keepsVariables: revisions.length > 0 && getLastNumber(view, stack) > 0,
   }
 }

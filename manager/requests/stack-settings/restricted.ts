@@ -4,7 +4,9 @@ import { newRememberedLabels } from '../../../lib/docker/route-labels.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { StackRoute, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import { type ApiCaller, checkMay } from '../../model/access/access.ts'
+import { checkGrants } from '../../model/access/grants.ts'
 import { checkMayKeep } from '../../model/access/previews-only.ts'
+import { getCopies, toGrants } from '../../model/stack-settings/copy-marks.ts'
 import { checkNamesStack } from '../../model/stack-settings/settings.ts'
 import { listStackServices } from '../../model/stacks.ts'
 import type { View } from '../../store/view.ts'
@@ -19,9 +21,16 @@ export function checkSettingsRequest(
   if (body?.kind === 'keep') checkMayKeep(view, caller, stack)
   if (body?.kind === 'expire') checkMayExpire(caller, stack)
   else if (body?.kind === 'keep') checkNamesStack(caller, stack, 'end the expiry')
+  else if (body?.kind === 'password') checkNamesStack(caller, stack, 'change the password')
   else if (body?.kind !== 'routes') checkNamesStack(caller, stack, 'change the variables')
   else if (listStackServices(view, stack).length === 0)
     checkNamesStack(caller, stack, 'change the routes')
+  if (body?.kind === 'keep' || body?.kind === 'password')
+    checkGrants(
+      caller,
+      toGrants(getCopies(view).ofStack(stack)),
+      `change the copies of stack ${stack}`,
+    )
 }
 
 /** The leader removes a preview without a caller, so whoever asks for that needs the rights now. */

@@ -186,7 +186,7 @@ function deploy(d: Dice): Line {
     d.maybe(12, `--route-rm ${d.host}`),
     d.maybe(3, '--prune'),
     d.maybe(10, '--plan'),
-    d.maybe(d.stack.includes('-pr-') ? 2 : 20, '--expires 300d --make-preview'),
+    d.maybe(d.stack.includes('-pr-') ? 2 : 20, '--expires 300d --make-preview --allow-shared'),
   ]
   return [[DEPLOY, ...flags.filter(Boolean), d.stack].join(' '), d.file]
 }
@@ -431,7 +431,13 @@ const KINDS: readonly Kind[] = [
     (d) => [
       [
         `POST ${API}/stacks/${d.stack}/preview`,
-        { DataFrom: d.of(...ALL_STACKS), ExpiresSeconds: 86_400 },
+        {
+          DataFrom: d.of(...ALL_STACKS),
+          ExpiresSeconds: 86_400,
+          AllowUncleaned: true,
+          AllowShared: true,
+          CopySecrets: true,
+        },
       ],
     ],
   ],

@@ -79,7 +79,8 @@ function rehearse(operator: Operator): void {
   const name = `${REHEARSAL}_data`
   const expiresMs = draw(...LIFETIMES_MS)
   const atWallMs = draw(0, swarm.wallMs() - 30_000)
-  const data = { source: STACK, atWallMs, allowsOutbound: true }
+  const allowed = { allowsOutbound: true, allowsUncleaned: true, allowsInconsistent: false }
+  const data = { source: STACK, atWallMs, ...allowed }
   const services = [newService(REHEARSAL, [name])]
   swarm.told.perNode.add(name)
   swarm.expiries.giveUp(REHEARSAL, 0)

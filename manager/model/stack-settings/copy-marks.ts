@@ -1,0 +1,168 @@
+/**
+ * Finds the copies of other stacks' data that a service reaches (docs/contributing/preview-data.md).
+ * A copy's mark is stored on its volume, so it outlasts the preview. The mark says which grants the
+ * copy needs, and which password visitors need. `requests/stack-settings/private-copies.ts` changes it.
+ */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
+import type { PreviewData } from '../../../proto/gen/stack-settings.ts'
+import { emptyPreviewCopy, type PreviewCopy, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { mayExpandTo } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { findStackName, listStackServices } from '../stacks.ts'
+import { findCurrentStatus } from '../update-status.ts'
+import { findVolume } from '../volumes/homes.ts'
+import { findPreview, listPrefixes, listPreviews } from './previews.ts'
+
+export type Mark = Pick<PreviewCopy, 'source' | 'earlierSources' | 'passwordHash' | 'isPublic'>
+
+const known = new WeakMap<View, Copies>()
+
+/** No password has this hash. */
+export const LOCKED: string = `$5$locked$${'.'.repeat(43)}`
+
+/** A copy of the previous release has no hash, and stays open until a user gives it a password. */
+export function isPrivate({ passwordHash, isPublic }: Mark): boolean {
+  return !isPublic && passwordHash !== ''
+}
+
+export function listSources({ source, earlierSources }: Mark): readonly string[] {
+  return [source, ...earlierSources]
+}
+
+export function toGrants(marks: readonly Mark[]): readonly string[] {
+  return marks.flatMap(listSources).map((source) => `data-from=${source}`)
+}
+
+/** Returns the data that the volume of this name is a copy of, or is about to become one. */
+export function findDataOfName(view: View, name: string): PreviewData | undefined {
+  return listPrefixes(name)
+    .map((stack) => findPreview(view, stack)?.data)
+    .find((data) => data?.copies.some((copy) => copy.name === name))
+}
+
+export function findMark(view: View, name: string): Mark | undefined {
+  const volume = findVolume(view, name)
+  return (
+    volume?.previewCopy ??
+    findDataOfName(view, name) ??
+    (volume ? undefined : findNodeMark(view, name))
+  )
+}
+
+/** A swarm that was restored from an older backup learns of a copy only from its node. */
+export function findNodeMark(view: View, name: string): PreviewCopy | undefined {
+  for (const { description } of view.nodes.list()) {
+    const source = description?.volumeSupport?.copySources.get(name)
+    if (source) return { ...emptyPreviewCopy, source, passwordHash: LOCKED, isReleased: true }
+  }
+  return undefined
+}
+
+/** Returns the volume with the mark of the one whose data it gets. Data that goes home needs none. */
+export function withMarkOf(view: View, volume: SwarmVolume, sourceName: string): SwarmVolume {
+  const mark = findMark(view, sourceName)
+  const own = volume.previewCopy
+  const stack = findVolume(view, volume.name)?.labels.get(STACK_LABEL)
+  const added = (mark ? listSources(mark) : []).filter((each) => each !== stack)
+  const [source, ...earlierSources] = new Set([...(own ? listSources(own) : []), ...added])
+  if (mark === undefined || source === undefined || added.length === 0) return volume
+  const { passwordHash, isPublic } = own && isPrivate(own) ? own : mark
+  const base = own ?? { ...emptyPreviewCopy, isReleased: true }
+  return { ...volume, previewCopy: { ...base, source, earlierSources, passwordHash, isPublic } }
+}
+
+export function getCopies(view: View): Copies {
+  return known.getOrInsertComputed(view, () => new Copies(view))
+}
+
+/** Answers from one state of the store. It remembers each stack, so it suits many services. */
+class Copies {
+  readonly #view: View
+  readonly #stored: readonly SwarmVolume[]
+  readonly #marks = new Map<string, Mark>()
+  readonly #ofStacks = new Map<string, readonly string[]>()
+
+  constructor(view: View) {
+    this.#view = view
+    this.#stored = [...view.volumes.by('copied', 'copied')]
+    const names = [
+      ...this.#stored.map(({ name }) => name),
+      ...listPreviews(view).flatMap(({ preview }) => preview.data?.copies.map((c) => c.name) ?? []),
+      ...[...view.nodes.list()].flatMap((node) => [
+        ...(node.description?.volumeSupport?.copySources.keys() ?? []),
+      ]),
+    ]
+    for (const name of new Set(names)) {
+      const mark = findMark(view, name)
+      if (mark !== undefined) this.#marks.set(name, mark)
+    }
+  }
+
+  get isEmpty(): boolean {
+    return this.#marks.size === 0
+  }
+
+  /** Returns the names of the copies that the stack owns or mounts. */
+  listNames(stack: string): readonly string[] {
+    if (this.isEmpty) return []
+    return this.#ofStacks.getOrInsertComputed(stack, () => [
+      ...new Set([
+        ...(findPreview(this.#view, stack)?.data?.copies.map(({ name }) => name) ?? []),
+        ...this.#stored
+          .filter(({ labels, isForgotten }) => !isForgotten && labels.get(STACK_LABEL) === stack)
+          .map(({ name }) => name),
+        ...listStackServices(this.#view, stack).flatMap(({ spec }) =>
+          this.#listMounted(spec?.task),
+        ),
+      ]),
+    ])
+  }
+
+  ofStack(stack: string | undefined): readonly Mark[] {
+    if (stack === undefined) return []
+    // A plan has not chosen its copies.
+    const data = findPreview(this.#view, stack)?.data
+    return [...(data?.copies.length === 0 ? [data] : []), ...this.#toMarks(this.listNames(stack))]
+  }
+
+  /** A task reaches the copies that it mounts, and those of the stacks whose networks it joins. */
+  ofTask(task: TaskSpec | undefined): readonly Mark[] {
+    const ofNetworks = (task?.networks ?? []).flatMap(({ target }) =>
+      this.ofStack(this.#view.networks.get(target)?.spec?.annotations?.labels.get(STACK_LABEL)),
+    )
+    return [...this.#toMarks(this.#listMounted(task)), ...ofNetworks]
+  }
+
+  ofSpec({ spec }: Pick<Service, 'spec'>): readonly Mark[] {
+    return [...this.ofStack(findStackName({ spec })), ...this.ofTask(spec?.task)]
+  }
+
+  /** The tasks of the previous spec get requests until an update has replaced them. */
+  ofService(service: Service): readonly Mark[] {
+    const state = findCurrentStatus(service)?.state
+    const isOver = state === 'completed' || state === 'rollback-completed'
+    return [...this.ofSpec(service), ...(isOver ? [] : this.ofTask(service.previousSpec?.task))]
+  }
+
+  #toMarks(names: readonly string[]): readonly Mark[] {
+    return names.flatMap((name) => this.#marks.get(name) ?? [])
+  }
+
+  #listMounted(task: TaskSpec | undefined): readonly string[] {
+    return (task?.container?.mounts ?? []).flatMap(({ type, source }) => {
+      if (type !== 'volume') return []
+      if (!source.includes('{{')) return this.#marks.has(source) ? source : []
+      // A template can yield any name that begins with its fixed part. Without one, a token with a
+      // scope needs a grant for the mount, and any other token could mount the source's volume.
+      if (source.startsWith('{{')) return []
+      return [...this.#marks.keys()].filter((name) => mayExpandTo(source, name))
+    })
+  }
+}
+
+/** Returns the grants that a change of a service with this spec needs. */
+export function listReachedGrants(view: View, spec: ServiceSpec | undefined): readonly string[] {
+  return toGrants(getCopies(view).ofSpec({ spec }))
+}
