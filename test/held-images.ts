@@ -23,7 +23,7 @@ export function buildOf(
     name,
     digest: digestOfBuild(number),
     mediaType: 'application/vnd.oci.image.manifest.v1+json',
-    origin: { taggedMs: number, built: true, pushed: false, platforms, ...origin },
+    origin: { taggedMs: number, built: true, pushed: false, platforms, stack: '', ...origin },
   }
 }
 

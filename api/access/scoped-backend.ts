@@ -15,7 +15,7 @@ import {
   isScoped,
   may,
 } from '../../manager/model/access/access.ts'
-import { checkGrants, listVolumeGrants } from '../../manager/model/access/grants.ts'
+import { checkGrants, listVolumeGrants, mayRunImagesOf } from '../../manager/model/access/grants.ts'
 import { asOwner } from '../../manager/model/following/owner.ts'
 import { getPasswordData } from '../../manager/model/logins/rights.ts'
 import { checkBackupListing } from '../../manager/requests/restricted-volumes.ts'
@@ -151,6 +151,11 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
     // operations also serve other operations that need fewer permissions, so the routes' own checks
     // are not enough.
     images: override(images, {
+      // The managers may not know this image, so its digest would be enough to run it.
+      resolveOwn: async (image) => {
+        const own = await images.resolveOwn(image)
+        return own?.stack && !mayRunImagesOf(caller, own.stack) ? undefined : own
+      },
       import: async (...call) => {
         checkMay(caller, 'image:update')
         return images.import(...call)

@@ -43,6 +43,7 @@ import {
 import { withMiddlewareAdvice } from './middleware-advice.ts'
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
+import { listOwnChanges } from './own-changes.ts'
 import { newPlanContext } from './plan-context.ts'
 import { throwWithDenials, withRefusal } from './plan-refusal.ts'
 import { dataToJson, foreseeData, readDataRequest } from './preview-data.ts'
@@ -290,7 +291,7 @@ export async function describeReply(
     Name: name,
     Revision: listRevisions(view, name)[0]?.revision ?? 0,
     FormerRevision: reply.formerRevision,
-    Changes: reply.objectChanges.map(changeToJson),
+    Changes: listOwnChanges(view, name, reply.objectChanges).map(changeToJson),
     Data: findPreviewJson(view, name)?.Data,
     Password: reply.password || undefined,
     Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,

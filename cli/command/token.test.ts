@@ -142,6 +142,16 @@ test('the audit log warns about a node that cannot be reached', async () => {
   })
 })
 
+test('a token is limited to domains, and freed again', async () => {
+  await cli('token create site --role deploy --stack blog --domain a.test --domain *.b.test')
+  expect((await cli('token ls')).out).toContain('stack blog, only a.test and *.b.test')
+
+  await cli('token update site --domain c.test')
+  expect((await cli('token ls')).out).toContain('stack blog, only c.test')
+  await cli('token update site --clear domain')
+  expect((await cli('token ls')).out).not.toContain('c.test')
+})
+
 test('a token is limited to previews, and freed again', async () => {
   expect((await cli('token create pr --role deploy --previews-only')).err).toContain('add --stack')
   await cli('token create pr --role deploy --stack pr-* --previews-only')

@@ -65,6 +65,11 @@ const LIMIT_FLAGS: readonly FlagSpec[] = [
     flags: '--max-memory <SIZE>',
     help: 'Most memory that these tasks may have as limits, such as 8g',
   },
+  {
+    flags: '--domain <DOMAIN>',
+    help: 'Limit new routes to this host, or to all below a domain, such as *.pr.example.com',
+    isList: true,
+  },
   { flags: '--previews-only', help: 'Let the token deploy only stacks that expire' },
   {
     flags: '--expires <DURATION>',
@@ -77,6 +82,7 @@ const CLEARED: Readonly<Record<string, TokenChange & QuotaJson>> = {
   label: { Labels: {} },
   grant: { Grants: [] },
   'data-from': {},
+  domain: { Domains: [] },
   'max-tasks': { Tasks: 0 },
   'max-cpu': { NanoCPUs: 0 },
   'max-memory': { MemoryBytes: 0 },
@@ -194,6 +200,7 @@ async function createToken(invocation: Invocation): Promise<void> {
     Grants: [...flags.list('grant'), ...listDataGrants(flags)],
     Labels: parseLabels(flags.list('label'), 'label'),
     Quota: parseQuota(invocation),
+    Domains: flags.isGiven('domain') ? flags.list('domain') : undefined,
     PreviewsOnly: flags.has('previews-only') || undefined,
     LifetimeSeconds: parseLifetime(flags.text('expires')),
     ...(await parseRule(invocation)),
@@ -262,6 +269,7 @@ async function updateToken(invocation: Invocation): Promise<void> {
       Labels: given('label', parseLabels(flags.list('label'), 'label')),
       Grants: given('grant', flags.list('grant')),
       LifetimeSeconds: given('expires', parseLifetime(flags.text('expires'))),
+      Domains: given('domain', flags.list('domain')),
       PreviewsOnly: given('previews-only', flags.has('previews-only')),
       ...(await parseRule(invocation)),
       ...parseQuota(invocation),
@@ -395,7 +403,9 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
 function formatScope(token: TokenJson | CallerJson): string {
   const stacks = token.Stacks.map((stack) => `stack ${stack}`)
   const labels = Object.entries(token.Labels).map(([key, value]) => `${key}=${value}`)
-  return [...stacks, ...(labels.length > 0 ? [labels.join(' and ')] : [])].join(', ') || 'all'
+  const scope =
+    [...stacks, ...(labels.length > 0 ? [labels.join(' and ')] : [])].join(', ') || 'all'
+  return token.Domains ? `${scope}, only ${token.Domains.join(' and ')}` : scope
 }
 
 function formatExpiry(expiresMs: number | undefined, nowMs: number): string {

@@ -2,6 +2,7 @@
  * Gives the images that a preview builds their own tags (docs/previews.md). With the tags in the
  * file, a pull request could replace the image that production runs or follows.
  */
+
 import { join } from 'node:path'
 import type { Project } from '../../lib/compose/project.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
@@ -19,15 +20,13 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
+import { BUILT_FOR_LABEL } from '../../rules/builds/image-stack.ts'
 import { type Build, fullNameOf, imageOf } from '../../rules/stack/map-build.ts'
 import { toPreviewImage } from '../../rules/stack/preview-tags.ts'
 import { type ContextFiles, locateDockerfile } from '../build/pack-context.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { readText } from '../text/read-text.ts'
 import type { StoredSettings } from './stored-settings.ts'
-
-/** It gives the image another digest than production's build of the same files, which must stay. */
-export const IMAGE_LABEL = 'tsswarm.built-for'
 
 export function isPreviewOf(flags: Flags, { Preview, Services }: StoredSettings): boolean {
   return flags.isGiven('expires') || (Preview !== undefined && Services.length > 0)
@@ -120,7 +119,8 @@ export function withOwnImages(project: Project, stack: string, images: OwnImages
   const toBuild = (build: Json): Json => ({
     ...objectAt(build),
     tags: textsAt(build, 'tags').map(toOwn),
-    labels: { ...objectAt(build, 'labels'), [IMAGE_LABEL]: stack },
+    // The label gives another digest than production's build of the same files, which must stay.
+    labels: { ...objectAt(build, 'labels'), [BUILT_FOR_LABEL]: stack },
   })
   const own = services.map(([key, service]) => {
     const build = at(service, 'build')

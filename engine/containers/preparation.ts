@@ -7,6 +7,7 @@
 
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { throwIfAborted } from '../../lib/io/single-flight.ts'
@@ -120,7 +121,8 @@ export class Preparation {
     const network = newNetworkOptions(task, container, standalone)
     const { images } = this.#options
     const isStored = standalone !== undefined
-    const request = { ...container, serviceId: task.serviceId, onPull, isStored }
+    const stack = isStored ? undefined : (task.serviceAnnotations?.labels.get(STACK_LABEL) ?? '')
+    const request = { ...container, serviceId: task.serviceId, onPull, isStored, stack }
     images.claim(task.id, container.image)
     try {
       const image = await images.ensure(request, signal)

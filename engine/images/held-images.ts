@@ -26,6 +26,7 @@ type Facts = {
   readonly volumes: readonly string[]
   readonly platforms: readonly Platform[]
   readonly createdMs: number
+  readonly stack: string | undefined
 }
 
 /** Every build leaves an image that has lost its tag. Only the last few may still await a copy. */
@@ -55,13 +56,20 @@ export class HeldImages {
     this.#facts = facts
     const describe = (stored: Stored, name: string): LoadedImage => {
       const { digest, mediaType, sizeBytes, labels, changedMs } = stored
-      const { volumes = [], platforms = [], createdMs = 0 } = facts.get(keyOf(stored)) ?? {}
+      const {
+        volumes = [],
+        platforms = [],
+        createdMs = 0,
+        stack = '',
+      } = facts.get(keyOf(stored)) ?? {}
       const taggedMs = name === '' ? Math.max(0, Math.floor(createdMs)) : changedMs
       const origin = {
         taggedMs,
         built: labels.has(BUILT_LABEL),
         pushed: labels.has(PUSHED_LABEL),
         platforms,
+        // An archive may come from another swarm, whose stacks mean nothing here.
+        stack: labels.has(BUILT_LABEL) ? stack : '',
       }
       return { name, digest, mediaType, sizeBytes, volumes, origin }
     }
@@ -76,9 +84,9 @@ export class HeldImages {
     const bytes =
       variants[0] && (await this.#store.content.find(variants[0].id, DOCUMENT_BYTES_MAX))
     if (bytes === undefined) return undefined
-    const { volumes, createdMs } = parseImageDetails(bytes, `the config of ${stored.name}`)
+    const { volumes, createdMs, stack } = parseImageDetails(bytes, `the config of ${stored.name}`)
     const platforms = variants.map(({ platform: { os, architecture } }) => ({ os, architecture }))
-    return { volumes, createdMs, platforms }
+    return { volumes, createdMs, platforms, stack }
   }
 }
 

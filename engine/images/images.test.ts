@@ -2,16 +2,20 @@
  * Tests image naming on a node: how loaded images are named, and what happens when a name moves to
  * a newer image. An in-memory store stands in for containerd.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
+import { emptyImage } from '../../proto/gen/containerd/images.ts'
+import { emptyDescriptor } from '../../proto/gen/containerd/types.ts'
 import type { ContainerdClient } from '../containerd/client.ts'
 import { AIRGAP_LABEL, BUILT_LABEL, STEP_LABEL } from '../containerd/labels.ts'
 import type { FindBuiltName } from '../runtime/image-sharing.ts'
 import { UNNAMED } from '../runtime/node-image.ts'
+import { HeldImages } from './held-images.ts'
 import { ContainerdImageStore, type ImageStoreOptions } from './image-store.ts'
 import { type ImageRequest, Images, type ImagesOptions } from './images.ts'
 import { Pruner } from './pruner.ts'
@@ -140,6 +144,36 @@ test('tasks that start together share one check of their image, unless its tag h
   await Promise.all([...early, late])
 
   expect(find.mock.calls.map(([digest]) => digest)).toEqual([OLD, NEW])
+})
+
+test("only a digest runs another stack's build, and the node reports that stack", async () => {
+  const name = 'docker.io/library/shop:7'
+  const records = [
+    record(name, OLD, AIRGAP_LABEL, BUILT_LABEL),
+    record(`docker.io/library/shop@${OLD}`, OLD),
+  ]
+  const { images, known } = newImages(records)
+  const blob = { mediaType: 'application/vnd.oci.image.config.v1+json', digest: NEW, size: 1 }
+  const Labels = { 'tsswarm.build.stack': 'shop', 'tsswarm.built-for': 'blog' }
+  const config = { ...PLATFORM, config: { Labels }, rootfs: { type: 'layers', diff_ids: [] } }
+  vi.spyOn(images.content, 'find').mockImplementation(async (digest) =>
+    Buffer.from(
+      JSON.stringify(digest === OLD ? { schemaVersion: 2, config: blob, layers: [] } : config),
+    ),
+  )
+  const run = (image: string, stack: string | undefined) =>
+    images.ensure({ image, registryAuth: '', serviceId: 'web', stack }, signal)
+
+  for (const stack of ['blog', 'shop-pr-1', ''])
+    await expect(run('shop:7', stack)).rejects.toThrow('was built for another stack')
+  await Promise.all([run('shop:7', 'shop'), run('shop:7', undefined), run(`shop@${OLD}`, 'blog')])
+  const held = await new HeldImages(images).list([
+    { ...emptyImage, ...records[0], target: { ...emptyDescriptor, ...records[0]?.target } },
+  ])
+  expect(held.loadedImages).toMatchObject([{ origin: { stack: 'shop' } }])
+
+  known.set(name, record(name, OLD, AIRGAP_LABEL))
+  await run('shop:7', 'blog')
 })
 
 test('a digest that no registry has is unpacked from the stored image of another name', async () => {

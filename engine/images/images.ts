@@ -94,6 +94,8 @@ export type ImageRequest = {
   readonly serviceId: string
   /** Whether the image must already be on this node. If so, no registry is contacted. */
   readonly isStored?: boolean
+  /** The stack of the task, or empty if it has none. Undefined if any image may run. */
+  readonly stack?: string | undefined
   readonly onPull?: ((progress: PullProgress) => void) | undefined
 }
 
@@ -216,6 +218,19 @@ export class Images {
 
   /** Pulls and unpacks the image if necessary, and protects it from removal for a while. */
   async ensure(request: ImageRequest, signal: AbortSignal): Promise<Image> {
+    const image = await this.#provide(request, signal)
+    // The managers have checked a digest. A tag may have come to mean this build only since then.
+    if (request.stack === undefined || request.image.includes('@')) return image
+    const { stack = request.stack } = image.config
+    if (stack === request.stack || !(await this.#findRecord(image.name))?.labels.has(BUILT_LABEL))
+      return image
+    throw new SwarmError(
+      'permission-denied',
+      `image ${request.image} was built for another stack, so its tag is not enough: deploy it with its digest`,
+    )
+  }
+
+  async #provide(request: ImageRequest, signal: AbortSignal): Promise<Image> {
     const reference = parseReference(request.image)
     const credentials = parseRegistryAuth(request.registryAuth)
     const { pruner, log } = this.#options
@@ -232,7 +247,7 @@ export class Images {
       if (reference.digest === undefined) this.#requirePlatform(name, settled.config)
     }
     const digest = reference.digest === undefined && (await peers?.locate(signal))?.digest
-    if (digest) return this.ensure({ ...request, image: `${request.image}@${digest}` }, signal)
+    if (digest) return this.#provide({ ...request, image: `${request.image}@${digest}` }, signal)
     const telling = setInterval(() => {
       const layers = this.findProgress(request.image)
       if (layers !== undefined) request.onPull?.(sumProgress(layers))
@@ -315,9 +330,11 @@ export class Images {
     const platforms = (await listVariants(this, name, record.target)).map(
       ({ platform }) => platform,
     )
-    return platforms.length === 0
-      ? undefined
-      : { ...record.target, platforms, taggedMs: record.changedMs }
+    if (platforms.length === 0) return undefined
+    const built = record.labels.has(BUILT_LABEL)
+      ? await this.#findPulled(record.target, name)
+      : undefined
+    return { ...record.target, platforms, taggedMs: record.changedMs, stack: built?.config.stack }
   }
 
   /** Resolves an image name to its digest and platforms in the registry. */

@@ -84,6 +84,8 @@ export type ImageConfig = {
   readonly healthcheck: Healthcheck | undefined
   /** The hashes of the uncompressed layers, base layer first. */
   readonly diffIds: readonly string[]
+  /** The stack for which the image says that it was built. */
+  readonly stack?: string | undefined
 }
 
 /**
@@ -136,7 +138,10 @@ export type ResolvedImage = {
 }
 
 /** An image that was built or loaded on this node, with the wall-clock time when it got its tag. */
-export type OwnImage = ResolvedImage & { readonly taggedMs: number }
+export type OwnImage = ResolvedImage & {
+  readonly taggedMs: number
+  readonly stack?: string | undefined
+}
 
 export type LayerProgress = {
   readonly digest: string

@@ -165,7 +165,7 @@ test('only the printable VOLUME paths of an image are stored', () => {
 
 test('copies and origins of images are checked and stored', () => {
   const platforms = [{ os: 'linux', architecture: 'amd64' }]
-  const origin = { taggedMs: 5, built: true, pushed: false, platforms }
+  const origin = { taggedMs: 5, built: true, pushed: false, platforms, stack: 'shop' }
   const odd = { ...origin, platforms: [...platforms, { os: 'a\nb', architecture: '' }] }
   const register = (name = '') => {
     const images = {

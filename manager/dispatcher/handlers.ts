@@ -9,6 +9,7 @@
  */
 
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
+import { STACK_NAME } from '../../lib/docker/names.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
@@ -269,6 +270,7 @@ function toAbsentNode(node: Node, request: NodeLeave, context: HandlerContext): 
 function shortenImage(image: LoadedImage): LoadedImage {
   const origin = image.origin && {
     ...image.origin,
+    stack: STACK_NAME.test(image.origin.stack) ? image.origin.stack : '',
     platforms: image.origin.platforms
       .filter(({ os, architecture }) => /^[\w.-]{0,64}$/.test(os + architecture))
       .slice(0, IMAGE_VARIANTS_MAX),

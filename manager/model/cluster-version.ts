@@ -16,6 +16,7 @@ export const OLDEST_VERSION: number = OLDEST_RELEASE.clusterVersion
 export type NewBehaviour =
   | 'closed-ports'
   | 'private-ports'
+  | 'token-domains'
   | 'rewind-trials'
   | 'backup-sets'
   | 'start-first'

@@ -1,9 +1,10 @@
 /**
  * Keeps a caller with a scope from taking or blocking names that belong to others (docs/access.md).
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
- * by naming a service in an affinity or a login, or by adding a route. `restricted-write.ts` calls these checks.
- * They keep no list of their own: `model/claims/table.ts` knows the owners.
+ * by naming a service in an affinity, a dependency or a login, or by adding a route.
+ * `restricted-write.ts` calls these checks. They keep no list of their own: `model/claims/table.ts` knows the owners.
  */
+
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
@@ -11,6 +12,7 @@ import type { Route, RouteLogin } from '../../proto/gen/routes.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import { ANY_HOST, compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
+import { checkDomains } from '../model/access/domains.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
 import { isOfPrefix } from '../model/access/ownership.ts'
 import { includesStack, listStacksOfName } from '../model/access/stack-patterns.ts'
@@ -71,12 +73,13 @@ function checkLoginName(caller: ApiCaller, view: View, name: string): void {
     checkGrants(caller, [`service=${name}`], `create service ${name}, which a login names`)
 }
 
-/** Refuses the new ports, affinities, aliases, routes, logins and volumes of a service if others own them. */
+/** Refuses the new ports, affinities, dependencies, aliases, routes, logins and volumes of a service if others own them. */
 export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   checkPorts(write.before, write.caller, was, is)
+  checkDomains(write, was, is)
   if (!isScoped(write.caller)) return
   const change = { ...write, was, is }
-  checkAffinities(change)
+  checkNamedServices(change)
   checkAliases(change)
   checkHosts(change)
   checkLogins(change)
@@ -174,9 +177,9 @@ function checkHosts({ caller, before, was, is }: SpecWrite): void {
 
 /**
  * An anti-affinity also keeps the other service away from this service's nodes, and an affinity
- * shows where the other service runs.
+ * shows where the other service runs. A dependency shows its state, and joins its updates.
  */
-function checkAffinities({ caller, after, was, is }: SpecWrite): void {
+function checkNamedServices({ caller, after, was, is }: SpecWrite): void {
   const stack = labelsOf(is).get(STACK_LABEL)
   const isOwn = (name: string): boolean => {
     const [known] = after.services.by('name', nameKey(name))
@@ -187,11 +190,15 @@ function checkAffinities({ caller, after, was, is }: SpecWrite): void {
       name,
     )
   }
-  const kept = was?.task?.placement?.affinities ?? []
-  const needed = (is.task?.placement?.affinities ?? [])
-    .filter((affinity) => !kept.some((each) => isEqual(each, affinity)) && !isOwn(affinity.service))
-    .map(({ service }) => `service=${service}`)
-  checkGrants(caller, needed, 'name a service outside its scope in an affinity')
+  type Mentions = readonly { readonly service: string }[] | undefined
+  const check = (what: string, kept: Mentions, named: Mentions): void => {
+    const needed = (named ?? [])
+      .filter((mention) => !kept?.some((each) => isEqual(each, mention)) && !isOwn(mention.service))
+      .map(({ service }) => `service=${service}`)
+    checkGrants(caller, needed, `name a service outside its scope in ${what}`)
+  }
+  check('an affinity', was?.task?.placement?.affinities, is.task?.placement?.affinities)
+  check('a dependency', was?.dependencies, is.dependencies)
 }
 
 /** On a shared network, an alias would attract the traffic for another stack's service. */

@@ -19,6 +19,7 @@ import {
   type Permission,
 } from '../model/access/access.ts'
 import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants.ts'
+import { checkVolumeExpires } from '../model/access/previews-only.ts'
 import { listStacksOfName } from '../model/access/stack-patterns.ts'
 import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
@@ -49,6 +50,13 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
   const { name, action } = request
   const reach = checkReachable(view, caller, name)
   for (const volume of reach.volumes) checkRemovedCopies(caller, volume, action)
+  checkVolumeExpires(view, caller, request)
+  // Unlike `volume rm`, which a scope may not use, this keeps nothing aside.
+  if (action?.kind === 'forget' && action.forget.force && isScoped(caller))
+    throw newDenial(
+      caller,
+      `may not delete the last copies of volume ${name}, because it has a scope: leave out --force, or ask an administrator`,
+    )
   const was = reach.volumes[0]?.settings?.backup
   if (action?.kind === 'set') checkBackup(view, caller, reach, { was, is: action.set.backup })
   if (action?.kind === 'backup')

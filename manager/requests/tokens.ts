@@ -27,6 +27,7 @@ import {
   PERMISSIONS,
   VERBS,
 } from '../model/access/access.ts'
+import { checkTokenDomains } from '../model/access/domains.ts'
 import { checkGrant } from '../model/access/grants.ts'
 import { listPeopleTokens, trustsPeople } from '../model/access/people.ts'
 import { findPatternStart } from '../model/access/stack-patterns.ts'
@@ -70,7 +71,7 @@ export const handleTokenUpdate: Handle<TokenUpdate> = (view, request, { random }
     throw refusal(`token ${known.name} cannot change between people and jobs: create another one`)
   // A new key ends the passes of the former rule for good, even if that rule returns.
   const secretHash = isEqual(trust, known.trust) ? known.secretHash : random.bytes(PASS_KEY_BYTES)
-  const rights = { role, stacks, labels, grants, quota, previewsOnly }
+  const rights = { role, stacks, labels, grants, quota, previewsOnly, domains: token.domains }
   const object = { ...known, ...rights, expiresMs, trust, secretHash, client: token.client }
   checkToken(view, object)
   const updated: Change = { kind: 'update', table: 'tokens', object }
@@ -125,6 +126,7 @@ function checkToken(view: View, token: Token): void {
       `the pattern "${wide}" would take the volumes and secrets of stack ${wide.split('_')[0]}: end it with -*, as in shop-pr-*`,
     )
   for (const grant of token.grants) checkGrant(grant)
+  checkTokenDomains(view, token)
   checkTrust(view, token)
 }
 

@@ -106,10 +106,10 @@ function deploy(
     findFailure(following, digestOf(image)) === undefined &&
     !isBusy(view, service)
   if (!isCurrent) throw refusal('the service has changed since its image was chosen', 'aborted')
-  checkMayFollow(view, getOwnerRights(view, following.owner, context.wallMs), service.spec)
+  const spec = withImage(service.spec ?? emptyServiceSpec, image)
+  checkMayFollow(view, getOwnerRights(view, following.owner, context.wallMs), spec)
   const report = { checksDone, trouble: undefined, ...newNote('') }
   const checked = withReport(withPausedUpdate(service, following, context), report, context.wallMs)
-  const spec = withImage(service.spec ?? emptyServiceSpec, image)
   const marked = { ...service, following: { ...checked, deployed: image } }
   const changes = changeSpec(view, { service: marked, spec }, context).map((change) =>
     change.table === 'services' && change.kind === 'update'

@@ -53,7 +53,8 @@ export type PeopleJson = Infer<typeof PeopleJson>
 const PeopleJson = object({ Issuer }, { ...PEOPLE, Omitted, ClientSecret })
 const People = about(PeopleJson, "the people who get the token's rights; absent fields are kept")
 const PreviewsOnly = about(flag, 'whether the token may deploy only stacks that expire')
-const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count, Trust, People, PreviewsOnly }
+const Domains = about(texts, 'the only hosts for new routes; *.example.com includes all below')
+const LIMITS = { ...SCOPE, Domains, Quota, LifetimeSeconds: count, Trust, People, PreviewsOnly }
 const Address = about(text, 'where this node accepts tokens; empty if nowhere')
 const ca = object({ Certificate: text, Fingerprint: text, Address })
 
@@ -67,6 +68,7 @@ const TokenJson = object(
     Trust,
     People: object({ Issuer, ...PEOPLE }, { Omitted }),
     PreviewsOnly,
+    Domains,
   },
 )
 
@@ -79,7 +81,7 @@ const RoleJson = object({ Name: text, BuiltIn: flag, Permissions: texts })
 export type CallerJson = Infer<typeof CallerJson>
 const CallerJson = object(
   { Name: text, Role: text, Allowed: about(mapOf(texts), 'verbs by kind'), ...SCOPE },
-  { Quota, Usage, Job, Person },
+  { Quota, Usage, Job, Person, Domains },
 )
 
 export type AuditEntry = Infer<typeof AuditEntry>

@@ -3,7 +3,11 @@
  * (docs/builds.md#builds-with-a-token). The node renames each tag, so such a build cannot take a name
  * that anybody else uses. No registry has these repositories, and a stack's name has no dot.
  */
-import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import {
+  formatFamiliar,
+  type ImageReference,
+  parseReference,
+} from '../../lib/docker/image-reference.ts'
 import { PREVIEW_TAG, TAG_LENGTH_MAX } from '../stack/preview-tags.ts'
 
 export const CONFINED_TAG = 'tsswarm-stack'
@@ -29,6 +33,14 @@ export function toConfinedImage(image: string, stack: string): string {
 /** Returns whether a name is in a repository of confined builds. It may have a digest. */
 export function isConfinedImage(name: string): boolean {
   return CONFINED_NAME.test(name) && (name.includes(`:${CONFINED_TAG}.`) || name.includes('@'))
+}
+
+/** Returns the stack that the tag of a confined build names, whether or not the image exists. */
+export function findConfinedStack({ repository, tag = '' }: ImageReference): string | undefined {
+  const [start, stack] = tag.split('.')
+  return start === CONFINED_TAG && repository.startsWith(`library/${REPOSITORY_START}`)
+    ? stack
+    : undefined
 }
 
 export function isConfinedTag(name: string): boolean {

@@ -6,7 +6,7 @@ import { formatBytes, formatCores, splitLines } from './format.js'
 /**
  * The keys are the flags of `tsswarm token`. `expires` is a number of days, empty for never, or
  * `kept`. `max-memory` is in MiB. `previews-only` is `true` or empty.
- * @typedef {Record<'role' | 'stack' | 'label' | 'grant' | 'expires' | 'max-tasks' | 'max-cpu' | 'max-memory' | 'previews-only', string>} TokenForm
+ * @typedef {Record<'role' | 'stack' | 'label' | 'domain' | 'grant' | 'expires' | 'max-tasks' | 'max-cpu' | 'max-memory' | 'previews-only', string>} TokenForm
  */
 
 const MIB = 2 ** 20
@@ -16,6 +16,7 @@ const BLANK = {
   role: '',
   stack: '',
   label: '',
+  domain: '',
   grant: '',
   expires: '',
   'max-tasks': '',
@@ -32,9 +33,10 @@ const RESOURCES = [
 ]
 
 /** @param {Token} token */
-export function formatScope({ Stacks, Labels, PreviewsOnly }) {
+export function formatScope({ Stacks, Labels, PreviewsOnly, Domains }) {
   const scope = [...Stacks.map((stack) => `stack ${stack}`), ...listLabels(Labels)]
-  return [...scope, ...(PreviewsOnly ? ['only previews'] : [])].join(', ') || 'everything'
+  const text = [...scope, ...(PreviewsOnly ? ['only previews'] : [])].join(', ') || 'everything'
+  return Domains ? `${text}, only ${Domains.join(' and ')}` : text
 }
 
 /** @param {Token} token */
@@ -66,6 +68,7 @@ export function toForm(token) {
     role: token.Role,
     stack: token.Stacks.join(' '),
     label: listLabels(token.Labels).join('\n'),
+    domain: token.Domains?.join(' ') ?? '',
     grant: token.Grants.join('\n'),
     expires: token.ExpiresAt === undefined ? '' : 'kept',
     'max-tasks': String(Tasks || ''),
@@ -90,6 +93,7 @@ export function describeChange(given, token) {
     role: [form.role],
     stack: form.stack.split(/[\s,]+/).filter(Boolean),
     label: splitLines(form.label),
+    domain: form.domain.split(/[\s,]+/).filter(Boolean),
     grant: splitLines(form.grant),
     expires: form.expires ? [`${form.expires}d`] : [],
     'max-tasks': splitLines(form['max-tasks']),
@@ -113,6 +117,7 @@ export function describeChange(given, token) {
       ...(changed.includes('role') && { Role: form.role }),
       ...(changed.includes('stack') && { Stacks: values.stack }),
       ...(changed.includes('label') && { Labels: Object.fromEntries(labels) }),
+      ...(changed.includes('domain') && { Domains: values.domain }),
       ...(changed.includes('grant') && { Grants: values.grant }),
       ...(changed.includes('expires') && { LifetimeSeconds: Number(form.expires) * DAY_SECONDS }),
       ...(changed.some((key) => key.startsWith('max-')) && { Quota }),

@@ -135,6 +135,7 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
         form.role !== 'admin' &&
         html`
           <${Field} label="Limit to stacks" hint="optional" placeholder="shop blog" ...${bind('stack')} />
+          <${Field} label="Limit to domains" hint="optional" placeholder="*.pr.example.com" ...${bind('domain')} />
           <${SelectField} label="May deploy" options=${[['', 'any stack'], ['true', 'only previews']]} ...${bind('previews-only')} />
           <div class="halves">
             <${Field} label="Limit to labels" hint="KEY=value per line" rows=${2} ...${bind('label')} />

@@ -26,6 +26,7 @@ export const whoamiRoute: Route = serve('GET /whoami', async (api, { caller }) =
     Stacks: caller.stacks,
     Labels: Object.fromEntries(caller.labels),
     Grants: caller.grants,
+    Domains: caller.domains?.length ? caller.domains : undefined,
     Quota: caller.quota && quotaToJson(caller.quota),
     Usage: view ? quotaToJson(newUsageMeter(view)(caller)) : undefined,
   }

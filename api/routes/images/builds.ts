@@ -37,6 +37,7 @@ import {
   textsAt,
 } from '../../../lib/json/json.ts'
 import { NEWLINE } from '../../../lib/lines.ts'
+import { BUILT_FOR_LABEL } from '../../../rules/builds/image-stack.ts'
 import { isBytes } from '../../body.ts'
 import { emitObjectEvent } from '../../containers/emit-event.ts'
 import { toHttpError } from '../../errors.ts'
@@ -108,6 +109,12 @@ export const buildTakeovers: readonly TakeoverRoute[] = [
   { path: '/session', protocol: 'h2c', take: upgradeSession },
 ]
 
+/** Labels a build with the stack that owns it. The builder labels a confined build itself. */
+function withStack(request: BuildRequest, stack: string): BuildRequest {
+  if (stack === '') return request
+  return { ...request, labels: new Map([...request.labels, [BUILT_FOR_LABEL, stack]]) }
+}
+
 /**
  * Handles `POST /build`. As in Docker, an error before the first output sets the HTTP status, and a
  * later error is sent as a line of the output. With `stack`, the build is confined to that stack.
@@ -116,12 +123,13 @@ async function build(api: Api, ask: ApiRequest, stack?: string): Promise<Answer>
   const leaving = new AbortController()
   const upload = await readUpload(ask)
   const given = await withBuildKit(api, ask, upload, leaving.signal)
-  const chooseAuth = newAuthChooser(api, stack ?? ask.query.get('stack') ?? '')
+  const owner = stack ?? ask.query.get('stack') ?? ''
+  const chooseAuth = newAuthChooser(api, owner)
   const findAuth = async (image: string) => chooseAuth(image, await given.findAuth(image))
   const wanted = { ...given, findAuth }
   const request =
     stack === undefined
-      ? wanted
+      ? withStack(wanted, owner)
       : confineBuild(wanted, ask.caller, stack, isSet(ask.query, 'foreign'))
   const isQuiet = isSet(ask.query, 'q')
   const lines = new LineQueue()

@@ -6,6 +6,7 @@
  *
  * For both, this node contacts the registry the same way as for a pull.
  */
+
 import {
   DOCKER_HUB,
   formatFamiliar,
@@ -13,6 +14,8 @@ import {
   parseRegistry,
 } from '../../../lib/docker/image-reference.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
+import { isScoped } from '../../../manager/model/access/access.ts'
+import { checkGrants, listImageGrants } from '../../../manager/model/access/grants.ts'
 import { toImageUse } from '../../../manager/model/logins/logins.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { resolveName } from '../../images/resolve-name.ts'
@@ -116,6 +119,13 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
       throw new SwarmError('unauthenticated', error.message, { cause: error })
     throw error
   })
+  // A worker cannot read the swarm's state.
+  const view = isScoped(ask.caller) && (await backend.read('stale').catch(() => undefined))
+  if (view) {
+    const pinned = `${image.split('@')[0]}@${digest}`
+    const needed = listImageGrants(view, ask.caller, pinned)
+    checkGrants(ask.caller, needed, `look up image ${image}`)
+  }
   // Terraform pins whatever it finds here, and then takes the digest for a change. Docker Engine
   // finds only what a registry has. Terraform has no User-Agent of its own, only that of Go.
   if (isOnlyOnNodes && ask.headers['user-agent']?.includes('Go-http-client/'))

@@ -13,11 +13,11 @@ import { joinPieces, type TarWriter, writeTar } from '../../../lib/io/tar.ts'
 import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { isConfinedImage } from '../../../rules/builds/confined-images.ts'
+import { BUILT_FOR_LABEL } from '../../../rules/builds/image-stack.ts'
 import { applyAll, PLANNED_DIGEST } from '../../../rules/stack/mapping.ts'
 import { toPreviewImage } from '../../../rules/stack/preview-tags.ts'
 import { pinImage } from '../../service/image-digest.ts'
 import { addListing, type CommandContext, newProgress } from '../../volume/upload.ts'
-import { IMAGE_LABEL } from '../preview-images.ts'
 import type { StackBuilder } from '../stack-builder.ts'
 import { type Bind, findDeployedSpec } from './binds.ts'
 
@@ -54,7 +54,7 @@ export async function withFolderImage(
     (each, at) => `COPY ${JSON.stringify([String(at), placeOf(each).replaceAll('$', '\\$')])}`,
   )
   const stack = textAt(spec, 'Labels', STACK_LABEL)
-  if (isPreview) lines.push(`LABEL ${IMAGE_LABEL}=${stack}`)
+  if (isPreview) lines.push(`LABEL ${BUILT_FOR_LABEL}=${stack}`)
   const dockerfile = Buffer.from([`FROM ${textAt(spec, ...IMAGE)}`, ...lines, ''].join('\n'))
   const listings = await Promise.all(sources.map(listSource))
   const pack = async (writer: TarWriter): Promise<void> => {

@@ -4,6 +4,7 @@
  * computes the chain IDs that containerd uses to name unpacked layers (image-spec, "Layer
  * ChainID").
  */
+
 import { hash } from 'node:crypto'
 import { DIGEST } from '../../../lib/docker/image-reference.ts'
 import { HEALTH_RETRIES_MAX } from '../../../lib/docker/limits.ts'
@@ -20,6 +21,7 @@ import {
   textsAt,
 } from '../../../lib/json/json.ts'
 import type { Healthcheck } from '../../../proto/gen/specs.ts'
+import { findImageStack } from '../../../rules/builds/image-stack.ts'
 import { IMAGE_VARIANTS_MAX } from '../../../rules/node-reports.ts'
 import type { ImageConfig } from '../../runtime/node-image.ts'
 
@@ -178,6 +180,7 @@ export function parseImageConfig(bytes: Uint8Array, what: string): ImageConfig {
     shell: textsAt(config, 'Shell'),
     healthcheck: parseHealthcheck(objectAt(config, 'Healthcheck')),
     diffIds,
+    stack: findImageStack(labelsAt(config, 'Labels')),
   }
 }
 

@@ -50,6 +50,8 @@ export type ApiCaller = Identity & {
   readonly labels: Labels
   readonly grants: readonly string[]
   readonly quota?: Quota | undefined
+  /** If there are any, the caller's routes may have only these hosts (`domains.ts`). */
+  readonly domains?: readonly string[]
   /** Whether the caller is a browser that has signed in to the dashboard, or a person. */
   readonly isSession?: boolean
   /** The repository and run of a CI job that has signed in with its identity. */
@@ -178,7 +180,8 @@ export function getCaller(view: View, identity: Identity, wallMs: number): ApiCa
     )
   const { id: tokenId, name, role, stacks, labels, grants } = token
   const caller = { tokenId, narrowedTo: identity.narrowedTo, name, role, stacks, labels, grants }
-  return withRights({ ...caller, quota: token.quota }, findPermissions(view, role) ?? [])
+  const { quota, domains } = token
+  return withRights({ ...caller, quota, domains }, findPermissions(view, role) ?? [])
 }
 
 /**

@@ -4,11 +4,13 @@
  * the form `NAME` or `NAME=VALUE`. This file determines which grants a container spec requires.
  */
 
+import { findReference } from '../../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { STACK_NAME } from '../../../lib/docker/names.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
+import { findConfinedStack } from '../../../rules/builds/confined-images.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
 import { REACHABLE } from '../../../rules/swarm-ports.ts'
 import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
@@ -51,12 +53,13 @@ const VALUE_GRANTS = [
   'network',
   'volume',
   'data-from',
+  'images-from',
 ]
 /**
  * Matches the permissions that name an object, such as `secret=db`. Only these can end with `*`.
  * In a host path, `*` could match a symlink that leads anywhere on the host.
  */
-const NAME_GRANTS = /^(?:service|secret|config|network|volume|data-from)=/
+const NAME_GRANTS = /^(?:service|secret|config|network|volume|data-from|images-from)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', API_SOCKET]
 /** The options with which mount(8) or its helpers open a file or device of the host. */
@@ -76,6 +79,8 @@ export function checkGrant(grant: string): void {
   if (value === undefined) return
   if (PLAIN_GRANTS.includes(name)) refuse(`${name} takes no value`)
   if (value === '') refuse('the value is empty')
+  if (name === 'images-from' && !STACK_NAME.test(findPatternStart(value) ?? value))
+    refuse('name a stack, or a pattern such as shop-pr-*')
   if (name === 'host-path' && (!value.startsWith('/') || value.includes('*')))
     refuse('name one absolute path')
   if (name === 'capability' && !/^(?:CAP_[A-Z_]+|ALL)$/.test(value))
@@ -199,7 +204,7 @@ function listAttachmentGrants(view: View, caller: ApiCaller, target: string): re
 }
 
 /**
- * Finds the spec's secrets, configs and volumes that are outside the API user's own stacks. Returns
+ * Finds the spec's secrets, configs, volumes and image that are outside the API user's own stacks. Returns
  * the grant (extra permission) that the user needs for each of them.
  */
 function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
@@ -230,7 +235,26 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
     .filter((mount) => !isKeptMount(mount) || !isKeptInScope(view, caller, mount.source))
     .filter(({ source }) => !isOwnName(view, caller, source, findStack) || isLeftBehind(source))
     .map(({ source }) => `volume=${source}`)
-  return [...files, ...volumes]
+  return [...files, ...volumes, ...listImageGrants(view, caller, task.container?.image ?? '')]
+}
+
+/** Returns the grants that the caller needs to run an image, which may be built for another stack. */
+export function listImageGrants(view: View, caller: ApiCaller, image: string): readonly string[] {
+  const reference = isScoped(caller) ? findReference(image) : undefined
+  if (reference === undefined) return []
+  const claims = CLAIMS.images(view, reference)
+  const isAllowed = claims.some((each) => owns(caller, each) || mayRunImagesOf(caller, each.stack))
+  return [findConfinedStack(reference), isAllowed ? undefined : claims[0]?.stack].flatMap(
+    (stack) => (stack === undefined || mayRunImagesOf(caller, stack) ? [] : `images-from=${stack}`),
+  )
+}
+
+export function mayRunImagesOf(caller: ApiCaller, stack: string): boolean {
+  return (
+    !isScoped(caller) ||
+    includesStack(caller.stacks, stack) ||
+    hasGrant(caller, `images-from=${stack}`)
+  )
 }
 
 /** The managers have chosen such a name, so it may lack the prefix of a stack. */

@@ -1,6 +1,7 @@
-/** Keeps a token for previews only from making a service that lasts (docs/previews.md). */
+/** Keeps a token for previews only from making a service or a volume that lasts (docs/previews.md). */
+import { emptySwarmVolume, type VolumeChange } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
-import { findPreview } from '../stack-settings/previews.ts'
+import { findPreview, isPreviewVolume, isProtectedByUser } from '../stack-settings/previews.ts'
 import { findStackName } from '../stacks.ts'
 import { type ApiCaller, isInScope, newDenial } from './access.ts'
 
@@ -18,6 +19,24 @@ export function checkOnlyPreviews(caller: ApiCaller, before: View, after: View):
         `may deploy only previews, and service ${name} would not expire: use "tsswarm stack deploy --expires"`,
       )
   }
+}
+
+/** An expiry spares a volume that a user has filled or protected, and one that no preview has made. */
+export function checkVolumeExpires(
+  view: View,
+  caller: ApiCaller,
+  { name, action }: VolumeChange,
+): void {
+  const isLasting =
+    action?.kind === 'set'
+      ? !isPreviewVolume(view, name) ||
+        isProtectedByUser({ ...emptySwarmVolume, settings: action.set })
+      : ['fill', 'restore', 'adopt'].includes(action?.kind ?? '')
+  if (isLasting && isForPreviews(view, caller))
+    throw newDenial(
+      caller,
+      `may deploy only previews, and volume ${name} would not expire: let the preview's services fill it, or ask an administrator`,
+    )
 }
 
 export function checkMayKeep(view: View, caller: ApiCaller, stack: string): void {

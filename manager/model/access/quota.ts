@@ -145,6 +145,12 @@ function countTasks(view: View, spec: ServiceSpec | undefined): number {
   return countTasksOfRun(view, spec) * (spec?.schedule?.overlap === 'allow' ? RUNS_AT_ONCE_MAX : 1)
 }
 
+/** Like `countTasks`, but it reads no nodes, and so counts all of them for a global service. */
+export function countMostTasks(view: View, spec: ServiceSpec | undefined): number {
+  const kind = spec?.mode?.kind
+  return kind === 'global' || kind === 'globalJob' ? view.nodes.size : countTasks(view, spec)
+}
+
 function countTasksOfRun(view: View, spec: ServiceSpec | undefined): number {
   const { mode, task } = spec ?? {}
   if (mode === undefined) return 0

@@ -15,7 +15,9 @@ import { isAutoAssigned } from '../networks.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { countVolumes, VOLUMES_MAX } from '../volumes/counts.ts'
-import { type ApiCaller, isInScope, isScoped, type Labels, newDenial } from './access.ts'
+import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
+import { checkAddresses, type Limit, listAddressLimits, type Use } from './address-shares.ts'
+import { countMostTasks } from './quota.ts'
 
 export const ROUTES_MAX = 2_000
 /** The size of all routes together, with their middlewares. Each router gets all of them. */
@@ -26,13 +28,13 @@ export const STACK_SETTINGS_MAX = 1_000
 export const DYNAMIC_PORT_MIN = 30_000
 export const DYNAMIC_PORT_MAX = 32_767
 
-type Use = { readonly labels: Labels | undefined; readonly amount: number }
-type Limit = {
-  readonly what: string
-  readonly max: number
-  readonly table: Change['table']
-  readonly list: (view: View) => readonly Use[]
-}
+/**
+ * The managers keep all objects in memory. Only callers with a scope are held to these amounts, so a
+ * larger swarm can still be run.
+ */
+const STORED_MAX = { services: 20_000, tasks: 1_000_000, volumes: 20_000, fileBytes: 512 * MIB }
+/** What an object takes beside its data. */
+const FILE_BYTES_MIN = 4_096
 
 const LIMITS: readonly Limit[] = [
   ofServices('routes', ROUTES_MAX, (spec, view) => listRoutes(view, spec).length),
@@ -53,6 +55,16 @@ const LIMITS: readonly Limit[] = [
     list: listFormerPorts,
   },
   ofServices('volumes', VOLUMES_MAX, countVolumes),
+  ofServices('services', STORED_MAX.services, () => 1),
+  ofServices('tasks', STORED_MAX.tasks, (spec, view) => countMostTasks(view, spec)),
+  {
+    what: 'volumes with a home or settings',
+    max: STORED_MAX.volumes,
+    table: 'volumes',
+    list: (view) => [...view.volumes.list()].map(({ labels }) => ({ labels, amount: 1 })),
+  },
+  ofFiles('secrets'),
+  ofFiles('configs'),
   {
     what: 'logins',
     max: LOGINS_MAX,
@@ -83,19 +95,23 @@ export function checkShares(
   changes: readonly Change[],
 ): void {
   if (!isScoped(caller)) return
+  checkAddresses(before, caller, changes)
   const add = (uses: readonly Use[], isOwn: boolean): number =>
     uses.reduce(
       (sum, { labels, amount }) => (isInScope(caller, labels) === isOwn ? sum + amount : sum),
       0,
     )
-  for (const { what, max, table, list } of LIMITS) {
+  for (const { what, max, table, list } of [
+    ...LIMITS,
+    ...listAddressLimits(after, caller, changes),
+  ]) {
     if (!changes.some((change) => change.table === table)) continue
     const uses = list(after)
     const [own, share] = [add(uses, true), Math.ceil((max - add(uses, false)) / 2)]
     if (own > share && own > add(list(before), true))
       throw newDenial(
         caller,
-        `may not have ${own} ${what}, because the share of its scope is ${share}: remove some, or let a token without a scope add them`,
+        `may not have ${own} ${what}, because the share of its scope is ${Math.max(0, share)}: remove some, or let a token without a scope add them`,
       )
   }
 }
@@ -111,6 +127,15 @@ function ofServices(
       amount: measure(spec, view),
     }))
   return { what, max, table: 'services', list }
+}
+
+function ofFiles(table: 'secrets' | 'configs'): Limit {
+  const list = (view: View): readonly Use[] =>
+    [...view[table].list()].map(({ spec }) => ({
+      labels: spec?.annotations?.labels,
+      amount: FILE_BYTES_MIN + (spec?.data.length ?? 0),
+    }))
+  return { what: `bytes of ${table}`, max: STORED_MAX.fileBytes, table, list }
 }
 
 /** These are closed, but other scopes cannot take them. */

@@ -3,7 +3,7 @@ import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { listStoredSpecs } from '../../store/claim-keys.ts'
 import type { View } from '../../store/view.ts'
-import { type ApiCaller, isInScope, type Labels } from '../access/access.ts'
+import { isInScope, type Labels, type Scope } from '../access/access.ts'
 import { listStackServices } from '../stacks.ts'
 
 /** The labels of the services that share a claim. It is a caller's if all are in its scope. */
@@ -25,7 +25,7 @@ export function getStackOwner(view: View, stack: string): Owner {
     : [new Map([[STACK_LABEL, stack]])]
 }
 
-export function owns(caller: ApiCaller, { owner }: { readonly owner: Owner }): boolean {
+export function owns(caller: Scope, { owner }: { readonly owner: Owner }): boolean {
   return owner.every((labels) => isInScope(caller, labels))
 }
 

@@ -1,5 +1,5 @@
 /**
- * The table of claims says who owns a host name, a path, a port, a name, a secret of backups or a
+ * The table of claims says who owns a host name, a path, a port, a name, an image, a secret of backups or a
  * stored input (docs/access.md). It is derived from the stored objects, so it cannot fall behind
  * them. Most parts read the store's indexes (`store/claim-keys.ts`). Hosts and uses are built when a
  * check first reads them, and again after a change. The other files of this folder derive the parts.
@@ -8,6 +8,7 @@
  * routes, mirrors only its ports, backups only its secrets, and deployments only its variables. A
  * feature without a claim does not work.
  */
+import type { ImageReference } from '../../../lib/docker/image-reference.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { RouteLogin } from '../../../proto/gen/routes.ts'
@@ -15,7 +16,9 @@ import type { PortConfig } from '../../../proto/gen/types.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { type Claim, listRouteClaims } from '../routes/claims.ts'
+import { type CookieClaim, listCookieClaims } from './cookie-domains.ts'
 import { type HostClaims, newFormerHostClaims, newHostClaims } from './hosts.ts'
+import { type ImageClaim, listImageClaims } from './images.ts'
 import { type InputClaim, listInputClaims, readVariables, type Variables } from './inputs.ts'
 import { listLoginClaims } from './logins.ts'
 import { listMirrorPorts, newPortClaims, type PortClaim } from './ports.ts'
@@ -30,6 +33,8 @@ export const CLAIMS: {
   readonly hosts: (view: View) => HostClaims
   readonly formerHosts: (view: View) => HostClaims
   readonly logins: (view: View) => readonly RouteLogin[]
+  readonly cookieDomains: (view: View) => readonly CookieClaim[]
+  readonly images: (view: View, reference: ImageReference) => readonly ImageClaim[]
   readonly ports: (view: View) => (port: PortConfig) => readonly PortClaim[]
   readonly mirrorPorts: (view: View) => readonly number[]
   readonly prefixes: (view: View) => (name: string, longerThan?: number) => readonly PrefixClaim[]
@@ -43,6 +48,8 @@ export const CLAIMS: {
   hosts: newDerived(['services', 'routings', 'certificates', 'stackSettings'], newHostClaims),
   formerHosts: newDerived(['services', 'routings', 'stacks'], newFormerHostClaims),
   logins: newDerived(['services', 'routings', 'stacks', 'stackSettings'], listLoginClaims),
+  cookieDomains: newDerived(['services', 'routings', 'tokens'], listCookieClaims),
+  images: listImageClaims,
   ports: newPortClaims,
   mirrorPorts: listMirrorPorts,
   prefixes: newPrefixClaims,

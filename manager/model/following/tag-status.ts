@@ -7,7 +7,7 @@ import { hasReason } from '../../../rules/reasons/codes.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, checkMay } from '../access/access.ts'
-import { checkGrants, listNeededGrants } from '../access/grants.ts'
+import { checkGrants, listImageGrants, listNeededGrants } from '../access/grants.ts'
 import { findLastVerification, hasEnded } from '../history/verification.ts'
 import { findStackName } from '../stacks.ts'
 import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../update-status.ts'
@@ -74,5 +74,10 @@ export function checkMayFollow(view: View, caller: ApiCaller, spec: ServiceSpec 
   const { name = '', labels = new Map<string, string>() } = spec?.annotations ?? {}
   checkMay(caller, 'service:update', labels)
   checkMay(caller, 'registry:read')
-  checkGrants(caller, listNeededGrants(view, caller, spec?.task), `deploy service ${name}`)
+  const [tag = ''] = (spec?.task?.container?.image ?? '').split('@')
+  const needed = [
+    ...listNeededGrants(view, caller, spec?.task),
+    ...listImageGrants(view, caller, tag),
+  ]
+  checkGrants(caller, needed, `deploy service ${name}`)
 }

@@ -55,6 +55,7 @@ export function getNextAuthors(
     listRoutes(view, spec),
     spec?.endpoint?.ports,
     spec?.task?.placement?.affinities,
+    spec?.dependencies,
     spec?.task?.networks,
     spec?.volumes,
   ]

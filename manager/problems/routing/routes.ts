@@ -8,6 +8,7 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import { nameOf } from '../../../proto/object-name.ts'
 import { type CodedError, findDetail } from '../../../rules/reasons/codes.ts'
 import { isWildcard } from '../../../rules/routes/route.ts'
+import { listExposedHosts } from '../../model/access/domains.ts'
 import { includesStack } from '../../model/access/stack-patterns.ts'
 import { findAccount } from '../../model/routes/acme.ts'
 import { describeCanary } from '../../model/routes/canary.ts'
@@ -81,6 +82,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
     ...ofTasks,
     ...checkLogins(view, statuses),
     ...checkPreviewTokens(view),
+    ...checkCookies(view),
     ...[...listRoutedServices(view)].flatMap(checkCanary),
     ...[...listRoutedServices(view)].flatMap(checkFailure),
   ]
@@ -171,6 +173,15 @@ function checkPreviewTokens(view: View): readonly Problem[] {
   const message = `the login of previews can be avoided: token ${formatNames(names)} is not limited to previews`
   const fix = `tsswarm token update --previews-only ${names[0]}`
   return [{ ...newProblem('routing tokens', 'warning', message, fix), subject: ADMINISTRATORS }]
+}
+
+function checkCookies(view: View): readonly Problem[] {
+  return listExposedHosts(view).map(({ token, host, domain }) => {
+    const message = `token ${token.name} controls ${host}, which can get the cookies of a login for ${domain}`
+    const fix = `move the site out of that domain, or list all hosts of the token: tsswarm token update ${token.name} ${[...token.domains, host].map((each) => `--domain '${each}'`).join(' ')}`
+    const problem = newProblem(`routing cookies ${token.id}`, 'warning', message, fix)
+    return { ...problem, subject: ADMINISTRATORS }
+  })
 }
 
 function checkDemand(view: View, wallMs: number): readonly Problem[] {
