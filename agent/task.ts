@@ -41,6 +41,7 @@ import type { TaskState } from '../proto/gen/types.ts'
 import type { VolumeHome } from '../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { type CodedError, keepReasons, newError, toCodedError } from '../rules/reasons/codes.ts'
+import { UNHEALTHY } from '../rules/reasons/quoted-output.ts'
 
 export type TaskRecord = {
   /** The latest version of the task received from the managers. */
@@ -752,7 +753,7 @@ function unhealthy(exit: Exit | undefined, record: TaskRecord): CodedError {
   const lastCheck = (record.watch?.health ?? record.status.health)?.results.at(-1)
   const output = (lastCheck?.output ?? '').replace(/\s+/g, ' ').trim()
   const shown = output.length > CHECK_LENGTH_MAX ? `…${output.slice(-CHECK_LENGTH_MAX)}` : output
-  const cause = `dockerexec: unhealthy container${shown === '' ? '' : `: ${shown}`}`
+  const cause = `dockerexec: ${UNHEALTHY}${shown === '' ? '' : `: ${shown}`}`
   const ended = exit === undefined ? newError('') : errorOf(exit, record)
   const codes = keepReasons(ended, ['non-zero-exit', 'out-of-memory'])
   return newError(ended.error === '' ? cause : `${ended.error}: ${cause}`, [...codes, 'unhealthy'])

@@ -163,6 +163,8 @@ export interface Backend {
   foreseeRefusal?(body: PlannedWrite, wallMs: number): Promise<string | undefined>
   /** Returns the data that a preview would get. Only the backend of a limited caller has it. */
   foreseeData?(request: StackDeploy, wallMs: number): Promise<PreviewData | undefined>
+  /** Returns a JSON text without values. Only the backend of a caller who may not see them has it. */
+  readonly hideValues?: (text: string) => Promise<string>
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
    * `nowMs` is the current time, from the same clock as the reports' timestamps. `untilFilled` gives

@@ -4,6 +4,7 @@
  */
 import { refusal, SwarmError } from '../lib/errors.ts'
 import { parseExactly } from '../lib/json/large-numbers.ts'
+import { HIDDEN, hasPlaceholder } from './access/hidden-values.ts'
 
 /**
  * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB. The limit is higher
@@ -30,6 +31,10 @@ export function parseBody(body: Buffer, contentType: string): unknown {
     throw refusal(`unsupported Content-Type header (${contentType}): must be 'application/json'`)
   const text = body.toString('utf8')
   if (text.trim() === '') return undefined
+  if (hasPlaceholder(text))
+    throw refusal(
+      `the request has ${HIDDEN} in place of a value, because a role that may only look has read it: read it again with a role that may change it`,
+    )
   if (countBulk(text) > BULK_MAX)
     throw refusal(
       `the maps and lists of objects in the body have more than ${BULK_MAX} entries: send fewer`,

@@ -4,10 +4,12 @@
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../lib/random.ts'
+import { emptyToken } from '../proto/gen/access.ts'
 import { decodeSnapshotPayload } from '../proto/gen/consensus.ts'
 import { emptyConfig } from '../proto/gen/objects.ts'
 import type { Member } from '../proto/gen/types.ts'
-import { defaultClusterSpec, newCluster } from './ca/ca.ts'
+import { node } from '../test/build.ts'
+import { defaultClusterSpec, getRootCa, newCluster } from './ca/ca.ts'
 import { newBootstrapSnapshot } from './consensus/raft-config.ts'
 import { planNewGroup, type SurvivingLog } from './force-new-cluster.ts'
 import { type Entry, emptyConfState } from './raft/message.ts'
@@ -16,6 +18,7 @@ import { encodeEntry } from './store/entry.ts'
 import { SnapshotReader } from './store/snapshot.ts'
 import type { View } from './store/view.ts'
 
+const random = newSeededRandom(2)
 const WALL_MS = 1_900_000_000_000
 const OLD: Member = { raftId: 7, nodeId: 'a', raftAddr: 'a:7946', addr: 'a:2377' }
 const NEW: Member = { ...OLD, raftId: 77 }
@@ -60,7 +63,7 @@ function viewOf(bytes: Uint8Array): View {
 }
 
 test('a new group contains the whole log, including entries that were not known to be committed', () => {
-  const { snapshot, hardState, uncommitted } = planNewGroup(log, NEW, WALL_MS)
+  const { snapshot, hardState, uncommitted } = planNewGroup(log, NEW, WALL_MS, random)
 
   const view = viewOf(snapshot.data)
   expect([...view.configs.list()].map(({ id }) => id).sort()).toEqual(['one', 'three', 'two'])
@@ -71,7 +74,7 @@ test('a new group contains the whole log, including entries that were not known 
 })
 
 test('a new group has only this member and the next epoch', () => {
-  const { snapshot, epoch } = planNewGroup(log, NEW, WALL_MS)
+  const { snapshot, epoch } = planNewGroup(log, NEW, WALL_MS, random)
 
   expect(snapshot.confState).toEqual({ ...emptyConfState, voters: [77] })
   expect(decodeSnapshotPayload(snapshot.data).members).toEqual([NEW])
@@ -80,16 +83,33 @@ test('a new group has only this member and the next epoch', () => {
 })
 
 test('a new group can be created from another new group', () => {
-  const first = planNewGroup(log, NEW, WALL_MS)
-  const second = planNewGroup({ ...first, entries: [] }, { ...NEW, raftId: 78 }, WALL_MS)
+  const first = planNewGroup(log, NEW, WALL_MS, random)
+  const second = planNewGroup({ ...first, entries: [] }, { ...NEW, raftId: 78 }, WALL_MS, random)
 
   expect(second.epoch).toBe(first.epoch + 1)
   expect(second.hardState).toEqual({ term: 7, vote: 0, commit: 8 })
   expect(viewOf(second.snapshot.data).configs.size).toBe(3)
 })
 
+test.each([
+  [1, false],
+  [3, true],
+])('a survivor of %d managers may have missed the removal of a token: %s', (count, isPaused) => {
+  const managers = [1, 2, 3].slice(0, count).map((raftId): Change => {
+    const object = node({ id: `m${raftId}`, member: { raftId } })
+    return { kind: 'create', table: 'nodes', object }
+  })
+  const token: Change = { kind: 'create', table: 'tokens', object: { ...emptyToken, id: 't' } }
+  const entries = [...log.entries, entry(7, [...managers, token], 4)]
+
+  const view = viewOf(planNewGroup({ ...log, entries }, NEW, WALL_MS, random).snapshot.data)
+
+  expect(view.tokens.get('t')?.isPaused).toBe(isPaused)
+  expect(getRootCa(view).managerToken !== cluster.rootCa?.managerToken).toBe(isPaused)
+})
+
 test('a log that never contained a cluster is refused', () => {
   const empty = { ...log, entries: log.entries.slice(0, 1) }
 
-  expect(() => planNewGroup(empty, NEW, WALL_MS)).toThrow('contains no cluster yet')
+  expect(() => planNewGroup(empty, NEW, WALL_MS, random)).toThrow('contains no cluster yet')
 })

@@ -9,11 +9,14 @@
  */
 import { joinBytes } from '../lib/bytes.ts'
 import { SwarmError } from '../lib/errors.ts'
+import type { Random } from '../lib/random.ts'
 import { decodeSnapshotPayload, encodeSnapshotPayload } from '../proto/gen/consensus.ts'
 import { decodeStoreEntry, emptyStoreEntry, type StoreEntry } from '../proto/gen/store.ts'
 import type { Member } from '../proto/gen/types.ts'
 import { type Entry, emptyConfState, type HardState, NONE, type Snapshot } from './raft/message.ts'
+import { pauseTokens, replaceJoinTokens } from './restore/paused-access.ts'
 import { restoreStore } from './snapshot-job.ts'
+import { Draft } from './store/draft.ts'
 import { newEntry } from './store/entry.ts'
 import { saveSnapshot } from './store/snapshot.ts'
 import type { Store } from './store/store.ts'
@@ -41,10 +44,16 @@ export type NewGroup = {
  * current wall-clock time. Throws SwarmError 'failed-precondition' if the log contains no cluster
  * yet, and 'unimplemented' if the log was written by a newer version of tsswarm.
  */
-export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number): NewGroup {
+export function planNewGroup(
+  log: SurvivingLog,
+  member: Member,
+  wallMs: number,
+  random: Random,
+): NewGroup {
   const store = restoreStore(log.snapshot.index, decodeSnapshotPayload(log.snapshot.data).store)
   for (const entry of log.entries) store.apply(entry.index, storeEntryOf(entry, store))
-  const { index, timeMs, clusters } = store.view()
+  const view = store.view()
+  const { index, timeMs, clusters } = view
   const [cluster] = clusters.list()
   if (cluster === undefined)
     throw new SwarmError(
@@ -52,8 +61,12 @@ export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number):
       'the log of this manager contains no cluster yet: it has never caught up with the others',
     )
   const epoch = cluster.epoch + 1
-  const change = { kind: 'update', table: 'clusters', object: { ...cluster, epoch } } as const
-  store.apply(index + 1, newEntry([change], { timeMs, wallMs }))
+  const draft = new Draft(view)
+  draft.apply([{ kind: 'update', table: 'clusters', object: { ...cluster, epoch } }])
+  // Other managers may have stored the removal of a token without this one.
+  if ([...view.nodes.list()].filter((node) => node.member !== undefined).length > 1)
+    draft.apply([...pauseTokens(view, wallMs), replaceJoinTokens(draft.view, random)])
+  store.apply(index + 1, newEntry(draft.changes, { timeMs, wallMs }))
   const lastTerm = log.entries.at(-1)?.term ?? log.snapshot.term
   const term = Math.max(log.hardState.term, lastTerm) + 1
   return {

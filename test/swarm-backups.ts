@@ -31,6 +31,7 @@ export function newTestBackups(backend: Pick<Backend, 'read' | 'local'>): SwarmB
         nodes: [{ name: 'alpha', fate: 'lost', text: 'is lost' }],
         volumes: [],
         services: [],
+        tokens: [],
         warnings: [],
       },
       nodes: [{ id: 'old1', name: 'alpha', addrs: [] }],

@@ -12,6 +12,7 @@ import { refusal, type SwarmError } from '../../lib/errors.ts'
 import { numberAt, textAt } from '../../lib/json/json.ts'
 import {
   type ApiCaller,
+  describePause,
   getCaller,
   isExpired,
   newInvalidToken,
@@ -113,6 +114,7 @@ export class JobPasses {
       throw newRefusal(
         `no token${Name === undefined ? '' : ' of that name'} trusts the job ${describeJob(claims)} (${describeClaims(claims)}): compare this with "tsswarm token ls"`,
       )
+    if (other === undefined && token.isPaused) throw newRefusal(describePause(token.name))
     if (other === undefined) return { tokenId: token.id, job: describeJob(claims) }
     const names = trusting.slice(0, 10).map(({ name }) => name)
     throw refusal(`the tokens ${names.join(', ')} all trust this job: set TSSWARM_TOKEN_NAME`)

@@ -7,6 +7,7 @@
  * - It checks operations on this node's own containers, networks, volumes and images.
  */
 
+import { ignoreRefusal } from '../../lib/errors.ts'
 import {
   type ApiCaller,
   checkAdmin,
@@ -14,6 +15,7 @@ import {
   checkUnscoped,
   isScoped,
   may,
+  maySeeValues,
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listVolumeGrants, mayRunImagesOf } from '../../manager/model/access/grants.ts'
 import { asOwner } from '../../manager/model/following/owner.ts'
@@ -24,6 +26,7 @@ import type { Backend } from '../backend.ts'
 import { foreseeRefusal } from '../stacks/foreseen-refusal.ts'
 import { newPlanContext } from '../stacks/plan-context.ts'
 import { foreseeData } from '../stacks/preview-data.ts'
+import { hideValues } from './hidden-values.ts'
 
 /** The kinds of requests that can add an entry to the history of a service or stack, now or later. */
 const AUTHORED = /^(?:service|stack|branch|secret|config)/
@@ -109,6 +112,13 @@ export function scopeBackend(
       checkUnscoped(caller, 'read metrics')
       return backend.metrics()
     },
+    ...(!maySeeValues(caller) && {
+      hideValues: async (text: string) =>
+        hideValues(
+          text,
+          backend.local().isManager ? await backend.read('stale').catch(ignoreRefusal) : undefined,
+        ),
+    }),
     ...scopeHost(backend, caller),
   })
 }

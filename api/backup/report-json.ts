@@ -28,6 +28,7 @@ export function reportToJson({
     Nodes: forecast.nodes.map(toJson),
     Volumes: forecast.volumes.map(toJson),
     Services: forecast.services.map(toJson),
+    APITokens: forecast.tokens.map(toJson),
     Warnings: forecast.warnings,
   }
 }

@@ -264,7 +264,7 @@ test('a sign-out is stored once, and spares the other sign-ins', async () => {
   expect([world.backend.store.view().index, await statusOf(kept)]).toEqual([index, 200])
 })
 
-test('a restore ends the sign-ins, and spares tokens with a secret', async () => {
+test('a restore ends the sign-ins for good, and only pauses tokens with a secret', async () => {
   const [signedIn, token] = [await signIn(), await world.createToken({ Role: 'view' })]
   const [view, host] = [world.backend.store.view(), node({ id: 'new' })]
   const changes = listRestoreChanges(view, host, sortOldNodes(view, host, []), Date.now())
@@ -272,6 +272,9 @@ test('a restore ends the sign-ins, and spares tokens with a secret', async () =>
     view.index + 1,
     newEntry(changes, { timeMs: view.timeMs, wallMs: Date.now() }),
   )
+  expect((await step('finish', await visitProvider('ada'))).text).toContain('token resume shop')
+  for (const { name } of view.tokens.list())
+    await world.succeed(`POST /tsswarm/v1/tokens/${name}/resume`)
 
   expect([await statusOf(signedIn), (await renew(signedIn)).status]).toEqual([401, 401])
   expect([await statusOf(await signIn()), await statusOf({ Pass: token })]).toEqual([200, 200])

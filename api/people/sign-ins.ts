@@ -90,6 +90,7 @@ export class SignIns {
     const signIns = tokens
       .filter(({ trust }) => isTrustingPerson(trust, claims))
       .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+      .toSorted((a, b) => Number(a.isPaused) - Number(b.isPaused))
       .map((token) => ({ token, id, person, untilMs, refreshToken }))
     const [first] = signIns
     if (first === undefined)

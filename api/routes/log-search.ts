@@ -11,6 +11,7 @@ import type { View } from '../../manager/store/view.ts'
 import { emptyKeptSelector } from '../../proto/gen/dispatcher.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isUnreadable, STORES_NOTHING } from '../../rules/log-driver.ts'
+import { showTask } from '../access/hidden-values.ts'
 import type { LogsRequest } from '../backend.ts'
 import { frame } from '../containers/frame.ts'
 import { type Api, type Route, readView } from '../route.ts'
@@ -56,11 +57,12 @@ export const logSearchRoute: Route = serveRaw('GET /logs', async (api, ask, inpu
   }
   if (stack === '') listReadable(subject.tasks)
   const wanted = { ...extent, ...toRequest(subject, stack, grep) }
+  const tasks = subject.tasks.map((task) => showTask(ask.caller, task))
   const format = { hasTime: input.timestamps ?? false, hasDetails: input.details ?? false }
   return {
     kind: 'stream',
     contentType: 'application/vnd.docker.multiplexed-stream',
-    open: (signal) => streamSearch(api, { ...wanted, signal }, subject, format),
+    open: (signal) => streamSearch(api, { ...wanted, signal }, tasks, format),
   }
 })
 
@@ -160,7 +162,7 @@ async function requireKept(api: Api, wanted: Wanted, message: string): Promise<v
 async function* streamSearch(
   api: Api,
   request: LogsRequest,
-  { tasks }: Subject,
+  tasks: Subject['tasks'],
   format: { readonly hasTime: boolean; readonly hasDetails: boolean },
 ): AsyncGenerator<Uint8Array> {
   const known = new Map(tasks.map((task) => [task.id, task]))

@@ -16,6 +16,7 @@ import {
 } from '../../rules/log-attributes.ts'
 import { isUnreadable } from '../../rules/log-driver.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { showTask } from '../access/hidden-values.ts'
 import type { LogEvent, LogsRequest } from '../backend.ts'
 import { frame, streamType, writeHeader } from '../containers/frame.ts'
 import { findStandalone } from '../containers/standalone-task.ts'
@@ -122,7 +123,9 @@ function showLogs(
     isFramed: !hasTerminal,
     hasTime: isSet(query, 'timestamps'),
     hasDetails: isSet(query, 'details'),
-    tasks: new Map(isSet(query, 'details') ? tasks.map((task) => [task.id, task]) : []),
+    tasks: new Map(
+      isSet(query, 'details') ? tasks.map((task) => [task.id, showTask(ask.caller, task)]) : [],
+    ),
   }
   return {
     kind: 'stream',

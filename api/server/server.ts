@@ -18,6 +18,7 @@ import { WorkBudget } from '../../manager/store/work-budget.ts'
 import type { ApiSigner } from '../access/api-signer.ts'
 import type { AuditLog } from '../access/audit-log.ts'
 import { type Delegation, delegate } from '../access/delegation.ts'
+import { hideInStream } from '../access/hidden-values.ts'
 import { JobPasses } from '../access/job-passes.ts'
 import {
   API_VERSION_MAX,
@@ -346,7 +347,7 @@ async function serve(
 ): Promise<FastifyReply> {
   const { api, caller, hold, run } = admission
   const ask = await guard.prepare(request.raw, api, newApiRequest(request, caller, api.versionMin))
-  const answering = run(() => route.answer(api, ask), !route.isStreamed)
+  const answering = run(async () => show(api, await route.answer(api, ask)), !route.isStreamed)
   const isPatient = typeof route.isPatient === 'function' ? route.isPatient(ask) : route.isPatient
   const answer = isPatient ? await answering : await withTimeout(answering)
   // A client that does not read keeps the reply in memory. The reply to a write is always sent,
@@ -355,6 +356,15 @@ async function serve(
   const status = answer.kind === 'text' ? answer.status : 200
   guard.record(request.raw, { status, message: '' }, answer.caller)
   return send(admission, reply, answer)
+}
+
+/** Returns the answer without the values that its caller may not see. */
+async function show({ backend }: Api, answer: Answer): Promise<Answer> {
+  const { hideValues } = backend
+  if (hideValues === undefined || !answer.contentType.includes('json')) return answer
+  return answer.kind === 'text'
+    ? { ...answer, text: await hideValues(answer.text) }
+    : { ...answer, open: (signal) => hideInStream(answer.open(signal), hideValues) }
 }
 
 function paramsOf({ params }: FastifyRequest): ApiRequest['params'] {

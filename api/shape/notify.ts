@@ -8,7 +8,6 @@ import {
 import type { NotifyBody, NotifyJson } from '../../rules/api/notifications.ts'
 import { formatTime } from './objects.ts'
 
-/** Anybody who guesses a topic of ntfy can read it, so it gets log lines only on request. */
 export function destinationFromJson(json: NotifyBody): DestinationSpec {
   return {
     name: json.Name,
@@ -22,7 +21,7 @@ export function destinationFromJson(json: NotifyBody): DestinationSpec {
     kinds: json.Kinds ?? [],
     stacks: json.Stacks ?? [],
     failuresOnly: json.FailuresOnly ?? false,
-    getsLogs: json.Logs ?? (json.Type !== 'ntfy' && json.Type !== 'heartbeat'),
+    getsLogs: json.Logs ?? false,
   }
 }
 

@@ -24,7 +24,9 @@ export const FLOATING_STEPS: Readonly<Record<string, (day: Day) => Promise<void>
   upgrade: async (day) => {
     const archive = join(day.site.hosts.folder, 'next.tar.gz')
     await writeNextArchive(archive)
-    await measureReads(day, 'upgrade', () => runOnComputer(day.site, `tsswarm upgrade ${archive}`))
+    await measureReads(day, 'upgrade', () =>
+      runOnComputer(day.site, `tsswarm upgrade --allow-unsigned ${archive}`),
+    )
   },
   reboot: (day) => {
     const { hosts } = day.site

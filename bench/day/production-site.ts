@@ -49,7 +49,7 @@ export class ProductionSite extends Site {
     writeFileSync(join(hosts.home, 'root.pem'), this.#pebble.root)
     const addingMs = Date.now()
     await this.#type(`export $(cat ~/keys)
-      tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')} --production --backup-to ${this.#s3.repository}`)
+      tsswarm machine add --manager --allow-unsigned --archive '${archive}' ${NODES.join(' ')} --production --backup-to ${this.#s3.repository}`)
     this.setUpMs = Date.now() - addingMs
     await this.loadImages()
     await this.run(`tsswarm route update ${this.#pebble.flags.join(' ')}`)
@@ -104,7 +104,7 @@ export class ProductionSite extends Site {
     await Promise.all(NODES.map((name) => hosts.powerOn(name)))
     await this.meetHosts()
     await this.#type(
-      `tsswarm machine restore --archive '${archive}' ~/.local/share/tsswarm/recovery/* ${NODES.join(' ')}`,
+      `tsswarm machine restore --allow-unsigned --archive '${archive}' ~/.local/share/tsswarm/recovery/* ${NODES.join(' ')}`,
     )
     await this.untilProtected()
   }

@@ -49,7 +49,7 @@ export class Site {
     await this.startHosts()
     await once(this.#webhook.listen(WEBHOOK_PORT, uplinkAddressOf(NET)), 'listening')
     const { status, output } = await hosts.runScript(
-      `tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')}`,
+      `tsswarm machine add --manager --allow-unsigned --archive '${archive}' ${NODES.join(' ')}`,
     )
     if (status !== 0) throw new Error(output)
     // The Compose file gives the volumes their copies.

@@ -50,7 +50,9 @@ async function upgrade(day: Day): Promise<void> {
     systemctl daemon-reload`,
   )
   const tallies = await measure('upgrade', async () => {
-    const { status, output } = await site.hosts.runScript(`tsswarm upgrade '${archive}'`)
+    const { status, output } = await site.hosts.runScript(
+      `tsswarm upgrade --allow-unsigned '${archive}'`,
+    )
     if (status !== 0) throw new Error(output)
     await site.hosts.runBeside(home, `rm ${DROP_INS}/slow.conf; systemctl daemon-reload`)
   })

@@ -50,9 +50,10 @@ export function printReport(world: World, report: BackupReportJson): void {
     `The backup is intact. tsswarm ${toOwnVersion(report.Version)} made it of swarm ${report.ClusterID} at ${formatMinute(report.CreatedAt)}, ${age}.`,
   )
   world.print(`It holds ${held.join(', ')}.`)
-  for (const kind of ['Node', 'Volume', 'Service'] as const) {
-    const rows = report[`${kind}s`].map((row) => [row.Name, row.Text])
-    const heading = [kind.toUpperCase(), 'AFTER A RESTORE']
+  const { Nodes: NODE, Volumes: VOLUME, Services: SERVICE, APITokens: TOKEN = [] } = report
+  for (const [kind, all] of Object.entries({ NODE, VOLUME, SERVICE, TOKEN })) {
+    const rows = all.map((row) => [row.Name, row.Text])
+    const heading = [kind, 'AFTER A RESTORE']
     if (rows.length > 0) world.print(`\n${alignCells([heading, ...rows], DOCKER_LAYOUT)}`)
   }
   const warnings = report.Warnings.map((warning) => `WARNING: ${warning}`)

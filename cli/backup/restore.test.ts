@@ -32,7 +32,7 @@ import { systemRandom } from '../../lib/io/random.ts'
 import { readTar } from '../../lib/io/tar.ts'
 import { parseJson, textAt } from '../../lib/json/json.ts'
 import { silentLog } from '../../lib/log.ts'
-import { defaultClusterSpec, getCluster, newCluster } from '../../manager/ca/ca.ts'
+import { defaultClusterSpec, getRootCa, newCluster } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import { findBackupReader } from '../../manager/model/images/unpublished.ts'
 import { createBackup } from '../../node/backup/create.ts'
@@ -43,6 +43,7 @@ import { newSigner } from '../../node/io/signer.ts'
 import type { KeyAndCertificate } from '../../node/io/signing.ts'
 import { VERSION } from '../../node/io/version.ts'
 import type { RestoredCluster } from '../../node/membership/cluster-creation.ts'
+import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyImageOrigin, emptyLoadedImage } from '../../proto/gen/objects.ts'
 import { emptyExternalCa } from '../../proto/gen/specs.ts'
 import { TestBackend } from '../../test/backend.ts'
@@ -69,6 +70,7 @@ const swarm = newCluster(
   defaultClusterSpec,
   systemRandom,
 )
+const OLD_TOKENS = [swarm.rootCa?.workerToken, swarm.rootCa?.managerToken]
 const identity = await certify('localhost')
 const loadedImages = [
   {
@@ -80,6 +82,7 @@ const loadedImages = [
 ]
 const world = {
   clusters: [swarm],
+  tokens: [{ ...emptyToken, id: 'ci', name: 'ci', role: 'deploy' }],
   nodes: [
     node({ id: 'm1', member: { raftId: 1 } }),
     ...['w1', 'w2'].map((id) => node({ id, description: { loadedImages } })),
@@ -271,7 +274,10 @@ describe('backup restore, and its former spelling', () => {
     ])
     const after = restored?.store.view() ?? storeWith().view()
     expect(Buffer.from(after.secrets.get('key')?.spec?.data ?? []).toString()).toBe('top secret')
-    expect(getCluster(after).rootCa).toEqual(swarm.rootCa)
+    const { workerToken, managerToken, ...keys } = getRootCa(after)
+    expect(swarm.rootCa).toMatchObject(keys)
+    expect([workerToken, managerToken].filter((each) => OLD_TOKENS.includes(each))).toEqual([])
+    expect(out).toMatch(/^ci +is paused, and has the role deploy$.*tsswarm token resume --all/ms)
     expect(restored?.certificates.claims).toMatchObject({ clusterId: swarm.id, role: 'manager' })
     const files = [...BLOBS.map(({ digest }) => `blobs/${digest.replace(':', '/')}`), 'index.json']
     expect(loaded).toEqual([{ files, builtNames: [NAME] }])

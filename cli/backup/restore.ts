@@ -18,6 +18,7 @@ import { canRedraw } from '../text/colour.ts'
 import { usageError } from '../usage-error.ts'
 import { describeBytes, describeStep, describeSuccess } from '../volume/phrases.ts'
 import { readPassword } from './password.ts'
+import { OLD_KEYS } from './paused-tokens.ts'
 import { printReport, upload } from './report.ts'
 import { judgeRestoredData } from './restored-data.ts'
 
@@ -56,6 +57,8 @@ export async function restoreSwarm(
       world.print(`Run this on ${survivors}: tsswarm swarm reconnect ${textAt(own, 'Addr')}`)
     const key = textAt(await client.get('/swarm/unlockkey'), 'UnlockKey')
     if (key !== '') world.print(`After a restart, this manager needs the unlock key ${key}`)
+    world.print(OLD_KEYS)
+    if (plan.Tokens > 0) world.print("The tokens are paused: see 'tsswarm token resume --help'.")
   }
   if (survivors !== '') {
     if (!isJson)

@@ -18,6 +18,7 @@ import {
   textsAt,
 } from '../../lib/json/json.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
+import { listPausedTokens } from '../backup/paused-tokens.ts'
 import { PRODUCTION_FLAGS, PRODUCTION_NAMES } from '../backup/production-flags.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import {
@@ -151,6 +152,11 @@ export const initCommand: CommandSpec = {
     })
     if (!isForced) await warnOfSubnetOverlap(client, world, flags)
     if (!isForced) await noteEncryption(client, world)
+    const paused = isForced ? await listPausedTokens(client).catch(() => []) : []
+    if (paused.length > 0)
+      world.warn(
+        `The tokens ${paused.join(', ')} are paused, because this manager may have missed a removal. See their rights with 'tsswarm token ls', and confirm them with 'tsswarm token resume'.`,
+      )
     printNodeWarnings(world, await client.get('/info').catch(() => undefined))
     if (flags.has('json')) world.print(JSON.stringify({ NodeID: nodeId }))
     else {

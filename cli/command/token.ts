@@ -9,6 +9,7 @@ import { compact, type Json, timeAt } from '../../lib/json/json.ts'
 import type { CallerJson, QuotaJson, TokenChange, TokenJson } from '../../rules/api/access.ts'
 import type { Input } from '../../rules/api/operations.ts'
 import { formatQuota, quotaFromJson } from '../../rules/quota.ts'
+import { RESUME_TOKENS } from '../backup/paused-tokens.ts'
 import { formatTrust, parseTrust, TRUST_FLAGS } from '../ci/trust-flags.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
@@ -167,6 +168,7 @@ export const tokenCommands: readonly CommandSpec[] = [
         world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
       }),
   },
+  RESUME_TOKENS,
   {
     name: 'whoami',
     summary: 'Show the permissions of the token in TSSWARM_TOKEN, this CI job or your sign-in',
@@ -370,6 +372,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       Trusts: token.People ? formatPeople(token.People) : formatTrust(token.Trust),
       CreatedAt: formatAgo(timeAt(token.CreatedAt), nowMs),
       Expires: formatExpiry(timeAt(token.ExpiresAt), nowMs),
+      State: token.Paused ? 'paused' : 'ok',
     })),
     headings: {
       ID: 'ID',
@@ -379,6 +382,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       Grants: 'GRANTS',
       CreatedAt: 'CREATED',
       Expires: 'EXPIRES',
+      State: 'STATE',
       Quota: 'QUOTA',
       Usage: 'USAGE',
       Trusts: 'TRUSTS',
@@ -390,6 +394,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       { cell: '{{.Grants}}', weight: 2, widthMin: 12 },
       { cell: '{{.CreatedAt}}', weight: 1 },
       { cell: '{{.Expires}}', weight: 4 },
+      ...(tokens.some((token) => token.Paused) ? [{ cell: '{{.State}}', weight: 6 }] : []),
       ...(tokens.some((token) => token.Quota !== undefined) ? QUOTA_COLUMNS : []),
       ...(tokens.some((token) => token.Trust || token.People) ? [TRUST_COLUMN] : []),
     ],

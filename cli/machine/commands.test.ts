@@ -37,8 +37,9 @@ test.each([
   ['add --context default a', 125, 'use another name'],
   ['add --archive FOLDER/none a', 125, '/none: '],
   ['add --archive FOLDER/contexts.json a', 125, 'is not a release'],
-  ['add --archive FOLDER/x64 --archive FOLDER/x64 a', 125, 'twice for x64'],
-  ['add --archive FOLDER/x64 a', 1, 'ssh is not installed'],
+  ['add --allow-unsigned --archive FOLDER/x64 --archive FOLDER/x64 a', 125, 'twice for x64'],
+  ['add --archive FOLDER/x64 a', 125, 'add --allow-unsigned'],
+  ['add --allow-unsigned --archive FOLDER/x64 a', 1, 'ssh is not installed'],
   ['ssh c', 1, 'has no machine "c" (it has a, b)'],
   ['rm a', 1, 'no manager of the context "shop" answers'],
 ])('machine %s is refused', async (line, code, message) => {

@@ -5,7 +5,7 @@ import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 export const ALLOW_UNSIGNED_FLAG: FlagSpec = {
   flags: '--allow-unsigned',
-  help: 'Accept an archive without a signature, although a key is trusted',
+  help: 'Accept an archive that no trusted key has signed',
 }
 
 const LIST_FLAGS: readonly FlagSpec[] = [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG]

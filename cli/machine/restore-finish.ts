@@ -9,6 +9,7 @@ import { isCode, messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
+import { OLD_KEYS } from '../backup/paused-tokens.ts'
 import { backUp } from '../backup/production.ts'
 import { type Ending, judgeRestoredData } from '../backup/restored-data.ts'
 import { retryOnConflict } from '../client.ts'
@@ -81,6 +82,7 @@ export async function finishRestore(session: Session, restore: Restore): Promise
   const data = judgeRestoredData(await listVolumes())
   const notes = [
     ...data.notes,
+    ...(restore.plan.Report.APITokens ?? []).map(({ Name, Text }) => `token ${Name} ${Text}`),
     ...restore.plan.Report.Warnings.map((warning) => `WARNING: ${warning}`),
     ...single.map(({ name, text }) => `WARNING: volume ${name} has only one copy (${text})`),
     ...previews.map(
@@ -211,6 +213,7 @@ async function listChores({ manager, hosts }: Session, isDrill: boolean): Promis
   return [
     ...locks,
     ...floating,
+    OLD_KEYS,
     ...(jobs.length > 0
       ? [`scheduled jobs are paused until you run 'tsswarm service resume ${jobs.join(' ')}'`]
       : []),

@@ -105,7 +105,9 @@ function send({ body, more, ...call }: { path: string; body?: string; more?: obj
 }
 
 function run(line: string, options: CliOptions = {}): Promise<CliResult> {
-  const args = `machine ${line} --archive ~/release`.replaceAll('~', home).split(' ')
+  const args = `machine ${line} --allow-unsigned --archive ~/release`
+    .replaceAll('~', home)
+    .split(' ')
   return runCli('', args, { ...options, env, onSleep: () => advanceBackup(backend) })
 }
 

@@ -41,7 +41,7 @@ export const ADD_FLAGS: readonly FlagSpec[] = [
   { flags: '--failures-only', help: 'Send a success only if it ends a failure' },
   {
     flags: '--logs',
-    help: "Add a failing site's last log lines (default, except for ntfy; --logs=false turns this off)",
+    help: "Add a failing site's last log lines, and the output of failed health checks and backup commands",
   },
   { flags: '--user <USER>', help: 'Log in as this user, with a password from the standard input' },
   { flags: '--bearer', help: 'Log in with a token from the standard input' },

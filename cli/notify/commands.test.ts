@@ -34,7 +34,9 @@ function stored(): Destination {
 }
 
 test('secrets come from the standard input, and no list shows them', async () => {
-  expect(await notify('add chat --kind problem,job --stack shop', `${SLACK}\n`)).toMatchObject({
+  expect(
+    await notify('add chat --kind problem,job --stack shop --logs', `${SLACK}\n`),
+  ).toMatchObject({
     code: 0,
   })
   expect(stored().spec).toMatchObject({ type: 'slack', url: SLACK })
@@ -49,7 +51,7 @@ test('secrets come from the standard input, and no list shows them', async () =>
   ).toEqual([
     ['NAME', 'TYPE', 'TO', 'GETS', 'STATE', 'LAST MESSAGE'],
     ['chat', 'slack', 'https://hooks.slack.com', 'problems, jobs of shop, with logs', 'ok'],
-    ['mail', 'email', 'b@example.com', 'everything (failures only), with logs', 'ok'],
+    ['mail', 'email', 'b@example.com', 'everything (failures only)', 'ok'],
     ['phone', 'ntfy', 'https://ntfy.sh', 'everything', 'ok'],
   ])
   expect((await notify('ls --json')).out).not.toContain('hunter2')
@@ -154,17 +156,16 @@ test('the Compose key becomes a label, which survives an export and is checked',
 })
 
 test.each([
-  ['', 'https://discord.com/api/webhooks/1/hunter2', 'discord', true],
-  ['', 'https://discord.com/api/webhooks/1/hunter2/slack', 'slack', true],
+  ['', 'https://discord.com/api/webhooks/1/hunter2', 'discord', false],
+  ['', 'https://discord.com/api/webhooks/1/hunter2/slack', 'slack', false],
   [' --logs=false', 'https://a.environment.api.powerplatform.com/a?sig=1', 'teams', false],
-  ['', 'https://api.telegram.org/bot1:hunter2/sendMessage?chat_id=-5', 'telegram', true],
+  ['', 'https://api.telegram.org/bot1:hunter2/sendMessage?chat_id=-5', 'telegram', false],
   ['', 'https://ntfy.sh/a', 'ntfy', false],
   [' --logs', 'https://ntfy.sh/a', 'ntfy', true],
   ['', 'https://hc-ping.com/hunter2', 'heartbeat', false],
 ])('add%s with %s has the type %s', async (flags, url, type, getsLogs) => {
-  const { err } = await notify(`add a${flags}`, `${url}\n`)
+  await notify(`add a${flags}`, `${url}\n`)
   expect(stored().spec).toMatchObject({ type, getsLogs })
-  expect(err.includes('log lines')).toBe(getsLogs && flags === '')
 })
 
 test.each([

@@ -24,10 +24,6 @@ export const notifyCommands: readonly CommandSpec[] = [
       })
       if (flags.has('json')) return world.print(JSON.stringify(added))
       world.print(args[0] ?? '')
-      if (added.Logs && !flags.isGiven('logs'))
-        world.warn(
-          'A message about a failing site has its last log lines. --logs=false leaves them out.',
-        )
       world.warn(`Try it with: tsswarm notify test ${args[0]}`)
     },
   },

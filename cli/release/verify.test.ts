@@ -65,7 +65,7 @@ test.each([
   rmSync(at('release-signers'))
   writeFileSync(at('SHA256SUMS'), sums)
 
-  expect(verify()).toContain('has the right checksum')
+  expect(verify(true)).toContain('has the right checksum')
   appendFileSync(at('archive'), 'more')
   expect(verify).toThrow('does not have the checksum in')
 })
@@ -105,6 +105,17 @@ test.each([
   expect(() => verify()).toThrow('add --allow-unsigned')
   expect(verify(true)).toContain(note)
 })
+
+test.each([[[]], [['SHA256SUMS.sig']], [['SHA256SUMS.sig', 'SHA256SUMS']]])(
+  'without a trusted key and %j, an archive needs --allow-unsigned',
+  (names) => {
+    const { at, verify } = newRelease()
+    for (const name of ['release-signers', ...names]) rmSync(at(name))
+
+    expect(() => verify()).toThrow('add --allow-unsigned')
+    expect(verify(true)).not.toContain('trusted signature')
+  },
+)
 
 test('without ssh-keygen, a signature is not taken on trust', () => {
   const { at, env, verify } = newRelease()

@@ -2,8 +2,8 @@
  * Checks an archive that the user has given against the `SHA256SUMS` beside it, and that list
  * against its signature. `deploy/release.ts` writes both.
  *
- * Once a key is trusted, a missing signature is refused too, because whoever changes an archive can
- * also delete the signature.
+ * Only a trusted signature verifies an archive, because whoever changes an archive can also change
+ * the list or delete the signature.
  */
 import { spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
@@ -55,11 +55,12 @@ export function verifyArchive(path: string, packed: Uint8Array, trust: Trust): s
       )
     }
     trust.say(`${path} has the right checksum and a trusted signature`)
-  } else if (signers.length > 0 && !trust.allowsUnsigned)
-    throw usageError(
-      `${path} is not signed: put the ${SUMS_FILE} and ${SIGNATURE_FILE} of its release beside it, and keep its name. For a release without a signature, add --allow-unsigned`,
-    )
-  else if (wanted === undefined)
+  } else if (!trust.allowsUnsigned) {
+    const lack = isSigned
+      ? `cannot be verified, because no key is trusted: save the release's key in ${join(findConfigFolder(trust.env) ?? '', SIGNERS_FILE)}`
+      : `is not signed: put the ${SUMS_FILE} and ${SIGNATURE_FILE} of its release beside it, and keep its name`
+    throw usageError(`${path} ${lack}. If you trust its source without that, add --allow-unsigned`)
+  } else if (wanted === undefined)
     trust.say(`${path} is not checked, because no ${SUMS_FILE} beside it lists it`)
   else {
     const lack = isSigned ? 'no key is trusted, so its signature is not checked' : 'it is unsigned'

@@ -62,16 +62,17 @@ test('the archives tell their version, their processors and the format of their 
 test.each([
   ['./none', 125, '/none: '],
   ['./contexts.json', 125, 'is not a whole release archive'],
-  ['./cut', 125, 'is not a whole release archive'],
-  ['./odd', 125, 'it has other files'],
-  ['./riscv', 125, 'it has other files'],
+  ['--allow-unsigned ./cut', 125, 'is not a whole release archive'],
+  ['--allow-unsigned ./odd', 125, 'it has other files'],
+  ['--allow-unsigned ./riscv', 125, 'it has other files'],
   ['./swapped', 125, 'does not have the checksum in'],
-  ['./x64 ./x64', 125, 'two archives are for x64'],
-  ['./x64 ./other', 125, 'the versions 1.0.0+a and 1.0.0+b'],
+  ['--allow-unsigned ./x64 ./x64', 125, 'two archives are for x64'],
+  ['--allow-unsigned ./x64 ./other', 125, 'the versions 1.0.0+a and 1.0.0+b'],
   ['--allow-unsigned', 125, 'needs an archive'],
   ['--timeout 0s ./x64', 125, 'at least 1s'],
   ['--monitor soon ./x64', 125, 'must be a duration'],
-  ['./x64 ./arm64', 1, 'ssh is not installed'],
+  ['./x64 ./arm64', 125, 'add --allow-unsigned'],
+  ['--allow-unsigned ./x64 ./arm64', 1, 'ssh is not installed'],
 ])('upgrade %s is refused', async (line, code, message) => {
   const args = ['upgrade', ...line.replaceAll('./', `${folder}/`).split(' ')]
 

@@ -20,12 +20,12 @@ import { findNotificationProblems } from './notifications.ts'
 import { findOverlayProblems } from './overlay.ts'
 import { findMirrorPortProblems, findPortProblems, findUnansweredProblems } from './ports.ts'
 import type { Problem } from './problem.ts'
-import { findQuotaProblems } from './quotas.ts'
 import { findDeploymentProblems } from './routing/deployments.ts'
 import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
 import { findPreviewProblems, findVariableProblems } from './stack-settings.ts'
+import { findPausedTokens, findQuotaProblems } from './tokens.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
@@ -47,6 +47,7 @@ const SOURCES: readonly FindProblems[] = [
   findStrayBuilds,
   findBackupProblems,
   findQuotaProblems,
+  findPausedTokens,
   findNetworkProblems,
   findFloatingProblems,
   findNotificationProblems,

@@ -74,7 +74,8 @@ export const handleTokenUpdate: Handle<TokenUpdate> = (view, request, { random }
   const rights = { role, stacks, labels, grants, quota, previewsOnly, domains: token.domains }
   const object = { ...known, ...rights, expiresMs, trust, secretHash, client: token.client }
   checkToken(view, object)
-  const updated: Change = { kind: 'update', table: 'tokens', object }
+  const isPaused = known.isPaused && token.isPaused
+  const updated: Change = { kind: 'update', table: 'tokens', object: { ...object, isPaused } }
   return { changes: [updated, ...shareClient(view, object)], reply: { id } }
 }
 

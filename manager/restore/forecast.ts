@@ -23,6 +23,7 @@ import { findMissingTool, listRestoreTools } from '../model/volumes/targets.ts'
 import { Draft } from '../store/draft.ts'
 import type { View } from '../store/view.ts'
 import type { OldNodes } from './old-nodes.ts'
+import { describeRights } from './paused-access.ts'
 import { listRestoreChanges } from './restored-state.ts'
 
 /** `fate` is a fixed word for programs, and `text` explains it. */
@@ -32,6 +33,7 @@ export type Forecast = {
   readonly nodes: readonly Row<'this-host' | 'replaced' | 'survives' | 'lost'>[]
   readonly volumes: readonly Row<'stays' | 'standby' | 'backup' | 'no-backup' | 'new'>[]
   readonly services: readonly Row<'starts' | 'waits' | 'stopped'>[]
+  readonly tokens: readonly Row<'paused'>[]
   readonly warnings: readonly string[]
 }
 
@@ -70,6 +72,11 @@ export function forecastRestore(before: View, options: ForecastOptions): Forecas
       (volume) => describeVolume(situation, volume),
     ),
     services: toRows(view.services.list(), nameOf, (each) => describeService(situation, each)),
+    tokens: toRows(
+      view.tokens.list(),
+      ({ name }) => name,
+      (token) => ({ fate: 'paused', text: `is paused, and has ${describeRights(view, token)}` }),
+    ),
     warnings: listWarnings(situation, homed),
   }
 }
@@ -245,6 +252,8 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
       restored.map((each) => findMissingTool(host, listRestoreTools(each))).find(Boolean),
     getBackupSchedule(view).isPaused && PAUSES.backups,
     view.destinations.size > 0 && PAUSES.notifications,
+    view.tokens.size > 0 &&
+      "tokens are paused after the restore, because some may have been removed since the backup: confirm them with 'tsswarm token resume NAME' or 'tsswarm token resume --all'",
     view.branches.size > 0 &&
       "stacks follow no branch after the restore, until you run 'tsswarm stack follow resume STACK'",
     about(

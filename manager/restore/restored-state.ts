@@ -5,7 +5,6 @@
  */
 
 import { SECOND_MS } from '../../lib/clock.ts'
-import { hkdfSha256, KEY_BYTES } from '../../lib/crypto.ts'
 import { emptyNodeStatus, emptyTaskStatus, type Node, type Task } from '../../proto/gen/objects.ts'
 import type { KeptCopy, SwarmVolume, VolumeSearch } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -33,6 +32,7 @@ import type { Change } from '../store/change.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { OldNodes } from './old-nodes.ts'
+import { pauseTokens } from './paused-access.ts'
 
 /** A node that runs finds its manager again within this time. */
 const RETURN_MS = 15 * SECOND_MS
@@ -63,7 +63,7 @@ export function listRestoreChanges(
       .map(
         (stack): Change => ({ kind: 'update', table: 'stacks', object: withoutRollback(stack) }),
       ),
-    ...endPasses(view, wallMs),
+    ...pauseTokens(view, wallMs),
     ...giveUpFloating(view),
     ...listScheduledJobs(view).map(
       (job): Change => ({ kind: 'update', table: 'services', object: toRestoredJob(job, wallMs) }),
@@ -130,21 +130,6 @@ function withoutRollback<T extends Subject>(subject: T): T {
   if (verification?.state !== 'open') return subject
   const obstacle = 'the swarm was restored meanwhile'
   return { ...subject, verification: { ...verification, obstacle, isAtomic: false, troubles: [] } }
-}
-
-/**
- * The backup does not know who has signed out since. So each token with a trust rule gets a new key,
- * which ends the sign-ins of people and the passes of CI jobs.
- */
-function endPasses(view: View, wallMs: number): readonly Change[] {
-  const options = { salt: new Uint8Array(), info: `restore ${wallMs}`, lengthBytes: KEY_BYTES }
-  return [...view.tokens.list()]
-    .filter(({ trust }) => trust !== undefined)
-    .map((token) => ({
-      kind: 'update',
-      table: 'tokens',
-      object: { ...token, secretHash: hkdfSha256(token.secretHash, options), endedSignIns: [] },
-    }))
 }
 
 /** An old manager keeps its role. If it returns, it is shut out, and keeps its newer log. */

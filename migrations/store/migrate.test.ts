@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import { BUILDER_LABEL, findBuilderMark } from '../../manager/model/images/builders.ts'
 import { groupChanges, splitChanges } from '../../manager/store/entry.ts'
+import { emptyDestination, emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import { applyTo, cluster, storeWith } from '../../test/build.ts'
 import { buildOf, holder, userOf } from '../../test/held-images.ts'
 import { migrate } from './migrate.ts'
@@ -24,6 +25,21 @@ test.each([
     expect(['w1', 'w2'].map((id) => findBuilderMark(store.view().nodes.get(id)))).toEqual(marks)
   },
 )
+
+test.each([
+  [7, 'slack', false],
+  [7, 'ntfy', true],
+  [8, 'slack', true],
+] as const)('in data of version %d, %s keeps its log lines: %s', (clusterVersion, type, keeps) => {
+  const store = storeWith({ clusters: [cluster({ clusterVersion })] })
+  const spec = { ...emptyDestinationSpec, type, getsLogs: true }
+  const object = { ...emptyDestination, id: 'd', spec }
+  applyTo(store, [{ kind: 'create', table: 'destinations', object }])
+
+  applyTo(store, migrate(store.view(), newSeededRandom(1)))
+
+  expect(store.view().destinations.get('d')?.spec?.getsLogs).toBe(keeps)
+})
 
 test('the next leader completes a migration of which only the first entry was committed', () => {
   const old = cluster({ clusterVersion: 4 })

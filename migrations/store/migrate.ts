@@ -14,6 +14,7 @@ import type { Change } from '../../manager/store/change.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import { markPresentBuilders } from './builders.ts'
+import { endDefaultLogs } from './destinations.ts'
 import { migratePoints } from './points.ts'
 import { addReasonCodes } from './reasons.ts'
 import { migrateServices } from './services.ts'
@@ -26,6 +27,7 @@ const STEPS: readonly (readonly [number, (view: View, random: Random) => readonl
   [8, migrateServices],
   [8, migrateVolumes],
   [8, migratePoints],
+  [8, endDefaultLogs],
 ]
 
 /** Returns the changes that bring the data to this build's version, or none if it has that version. */

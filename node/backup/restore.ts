@@ -14,6 +14,7 @@ import { getCluster, getRootCa, newNode } from '../../manager/ca/ca.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import { type Forecast, forecastRestore } from '../../manager/restore/forecast.ts'
 import { type OldNodes, sortOldNodes } from '../../manager/restore/old-nodes.ts'
+import { replaceJoinTokens } from '../../manager/restore/paused-access.ts'
 import { listRestoreChanges } from '../../manager/restore/restored-state.ts'
 import { newEntry } from '../../manager/store/entry.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -73,7 +74,9 @@ export function prepareRestore(
     const own = { ...host, certificatePem, certificateExpiresMs: claims.notAfterMs }
     const wallMs = systemClock.wallMs()
     const changes = listRestoreChanges(view, own, old, wallMs)
-    store.apply(view.index + 1, newEntry(changes, { timeMs: view.timeMs, wallMs }))
+    const times = { timeMs: view.timeMs, wallMs }
+    store.apply(view.index + 1, newEntry(changes, times))
+    store.apply(view.index + 2, newEntry([replaceJoinTokens(store.view(), systemRandom)], times))
     return { store, certificates }
   })
 }

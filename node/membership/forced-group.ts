@@ -58,7 +58,7 @@ export function forceNewGroup(
     )
   const member = { raftId: newRaftId({ members: [], random: systemRandom }), ...options.member }
   const { hardState, entries } = opened
-  const group = planNewGroup({ hardState, entries, snapshot }, member, options.wallMs)
+  const group = planNewGroup({ hardState, entries, snapshot }, member, options.wallMs, systemRandom)
   replaceLog(
     disk,
     LOG_FOLDER,

@@ -61,6 +61,21 @@ describe('HTTP', () => {
     return { server, url: `${server}/secret_path`, requests }
   }
 
+  test.each([false, true])("with getsLogs %s, a program's output leaves", async (getsLogs) => {
+    const { url, requests } = await serve()
+    const failed = 'the command before the backup exited with code 1'
+    const title = `${failed}: OUTPUT`
+    const text = `Cause: unhealthy container: OUTPUT\nBy: ada\n${title}\nError: OUTPUT\nFix: retry`
+
+    await send({ url, getsLogs }, undefined, { ...NOTICE, title, text })
+
+    expect(JSON.parse(requests[0]?.body ?? '')).toMatchObject(
+      getsLogs
+        ? { Title: title, Text: text }
+        : { Title: failed, Text: `Cause: unhealthy container\nBy: ada\n${failed}\nFix: retry` },
+    )
+  })
+
   test('a webhook gets JSON, the login and a key against repeats', async () => {
     const { url, requests } = await serve(204, '')
     expect(await send({ url, user: 'u', password: 'p' })).toMatchObject({ error: '' })

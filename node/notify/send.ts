@@ -9,6 +9,7 @@ import {
   emptyDeliveryResult,
   type Notice,
 } from '../../proto/gen/notify.ts'
+import { withoutOutput } from '../../rules/reasons/quoted-output.ts'
 
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [/self.signed|unable to (?:verify|get)/i, 'if the server has a CA of its own, name it with --ca'],
@@ -18,10 +19,13 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
 /** Never throws. The error in the result contains neither the URL's path nor the password. */
 export async function sendNotice(
   spec: DestinationSpec,
-  notice: Notice,
+  whole: Notice,
   swarm: SwarmIdentity,
   timeoutMs: number = SEND_TIMEOUT_MS,
 ): Promise<DeliveryResult> {
+  const notice = spec.getsLogs
+    ? whole
+    : { ...whole, title: withoutOutput(whole.title), text: withoutOutput(whole.text) }
   const over = new AbortController()
   const send = async (): Promise<DeliveryResult> =>
     spec.type === 'email'

@@ -63,6 +63,7 @@ const TokenJson = object(
   { ID: text, Name: text, Role: text, ...SCOPE, CreatedAt: time, HasCertificate: flag },
   {
     ExpiresAt: about(time, 'absent if the token never expires'),
+    Paused: about(flag, 'whether the token waits for an administrator after a restore'),
     Quota,
     Usage,
     Trust,
@@ -145,6 +146,12 @@ export const ACCESS = {
     summary: 'Replaces the given fields of a token',
     body: TokenChange,
     refusals: { 400: 'a field is invalid', 404: 'there is no such token' },
+  },
+  'POST /tokens/:name/resume': {
+    id: 'resumeToken',
+    permission: 'admin',
+    summary: 'Confirms a token that a restore has paused',
+    refusals: { 404: 'there is no such token' },
   },
   'DELETE /tokens/:name': {
     id: 'removeToken',

@@ -27,21 +27,24 @@ const rowsOf = <const T extends string>(...fates: readonly T[]) =>
   list(object({ Name: text, Fate: choice(...fates), Text: text }))
 
 export type BackupReportJson = Infer<typeof BackupReportJson>
-const BackupReportJson = object({
-  ClusterID: text,
-  CreatedAt: time,
-  Version: about(text, 'of the tsswarm that made the backup'),
-  Secrets: integer,
-  Configs: integer,
-  Tokens: integer,
-  Certificates: integer,
-  Images: texts,
-  MissingImages: texts,
-  Nodes: rowsOf('this-host', 'replaced', 'survives', 'lost'),
-  Volumes: rowsOf('stays', 'standby', 'backup', 'no-backup', 'new'),
-  Services: rowsOf('starts', 'waits', 'stopped'),
-  Warnings: texts,
-})
+const BackupReportJson = object(
+  {
+    ClusterID: text,
+    CreatedAt: time,
+    Version: about(text, 'of the tsswarm that made the backup'),
+    Secrets: integer,
+    Configs: integer,
+    Tokens: integer,
+    Certificates: integer,
+    Images: texts,
+    MissingImages: texts,
+    Nodes: rowsOf('this-host', 'replaced', 'survives', 'lost'),
+    Volumes: rowsOf('stays', 'standby', 'backup', 'no-backup', 'new'),
+    Services: rowsOf('starts', 'waits', 'stopped'),
+    Warnings: texts,
+  },
+  { APITokens: rowsOf('paused') },
+)
 
 export type BackupRunJson = Infer<typeof BackupRunJson>
 const BackupRunJson = object(

@@ -40,7 +40,7 @@ const NotifyBody = object(
     CA: text,
     ...MAIL,
     ...FILTER,
-    Logs: about(flag, 'whether messages may have log lines; by default they may, except for ntfy'),
+    Logs: about(flag, 'whether messages may have log lines and the output of commands'),
   },
 )
 

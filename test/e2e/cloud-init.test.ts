@@ -26,7 +26,9 @@ function boot(userData: string): Promise<string> {
 
 beforeAll(async () => {
   const [{ path }] = await Promise.all([buildOwnArchive(), hosts.start()])
-  await run(`ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --archive ${path} deploy@a`)
+  await run(
+    `ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --allow-unsigned --archive ${path} deploy@a`,
+  )
 })
 
 afterAll(() => hosts.close())

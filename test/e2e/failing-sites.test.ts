@@ -53,7 +53,7 @@ beforeAll(async () => {
   const origin = `http://${outside}:${asJson(server.address())['port']}`
   await run('swarm update --name production')
   await vi.waitFor(() => run(`notify add all ${origin}/all --logs`), SLOW)
-  await run(`notify add plain ${origin}/plain --logs=false`)
+  await run(`notify add plain ${origin}/plain`)
   const beat = { Name: 'alive', Type: 'heartbeat', URL: `${origin}/ping` }
   await cluster.call(cluster.host(3), 'POST', '/tsswarm/v1/destinations', beat)
   for (const [name, port] of Object.entries({ shop: 80, scanned: 80, idle: 80, port: 81 }))

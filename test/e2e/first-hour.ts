@@ -126,7 +126,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
     const visit = `curl --connect-to ::${hosts.addressOf('a')}: https://shop.example.com`
 
     await run(`while [ ! -e upgraded ]; do ${visit} || true; sleep 0.1; done >visits 2>&1 &
-      tsswarm upgrade --skip b --skip c --timeout 3m --monitor 1s next.tar.gz; touch upgraded; wait`)
+      tsswarm upgrade --allow-unsigned --skip b --skip c --timeout 3m --monitor 1s next.tar.gz; touch upgraded; wait`)
 
     expect(hosts.runOn('a', 'tsswarm --version')).toContain(toOwnVersion(NEXT_VERSION))
     expect(readFileSync(join(folder, 'visits'), 'utf8')).toMatch(/^(?:We are open\.\n){10,}$/)

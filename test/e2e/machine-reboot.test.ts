@@ -22,7 +22,7 @@ async function restart(name: Name): Promise<void> {
 beforeAll(async () => {
   await hosts.start()
   await run(`ssh-keyscan -t ed25519 a b >~/.ssh/known_hosts
-    tsswarm machine add --archive '${(await buildOwnArchive()).path}' a b
+    tsswarm machine add --allow-unsigned --archive '${(await buildOwnArchive()).path}' a b
     tsswarm swarm update --autolock`)
 })
 

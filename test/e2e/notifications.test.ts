@@ -51,9 +51,7 @@ test("the guide's commands add, test and list a destination", async () => {
   const running = promisify(execFile)('sh', ['-ec', script], { env })
   running.child.stdin?.end(`${origin}/services/hunter2\n`)
 
-  expect((await running).stdout).toMatch(
-    /chat has accepted.*chat +slack .* everything, with logs +ok/s,
-  )
+  expect((await running).stdout).toMatch(/chat has accepted.*chat +slack .* everything +ok/s)
   expect(received).toEqual([
     {
       path: '/services/hunter2',

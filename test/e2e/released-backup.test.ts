@@ -98,7 +98,7 @@ test.each(productions)(
     hosts.runOn('a', `setsid -f sh -c '${shrink}' </dev/null >/dev/null 2>&1`)
 
     const { status, output } = await hosts.runInTerminal(
-      `tsswarm machine restore --archive '${archive.path}' '${join(release, RECOVERY_FILE)}' root@a.example.com`,
+      `tsswarm machine restore --allow-unsigned --archive '${archive.path}' '${join(release, RECOVERY_FILE)}' root@a.example.com`,
     )
 
     expect(status, output).toBe(0)

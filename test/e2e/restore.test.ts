@@ -16,7 +16,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
 import { encodeHeader, HEADER_BYTES } from '../../node/backup/envelope.ts'
-import { asJson, type Cluster, IMAGE, joinTokens, openCluster } from './cluster.ts'
+import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { loadPostgres } from './database.ts'
 import { Guide } from './guide.ts'
 
@@ -77,7 +77,6 @@ async function setAvailability(availability: string, ...numbers: readonly number
 /** Returns what must be the same after the restore. */
 async function readKeys(number: number): Promise<unknown> {
   return Promise.all([
-    joinTokens(cluster, cluster.host(number)),
     run(number, 'cert', 'ca'),
     run(number, 'task', 'exec', 'shop_db.1', 'cat', '/run/secrets/db_password'),
     run(number, 'token', 'ls', '--quiet'),

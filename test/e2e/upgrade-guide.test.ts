@@ -155,14 +155,16 @@ test('a login that reaches another node is refused before anything is uploaded',
   const config = join(hosts.home, '.ssh', 'config')
   writeFileSync(config, 'Host e.example.com\n  HostName d.example.com\n')
 
-  const output = await run('tsswarm upgrade release/*', 1).finally(() => writeFileSync(config, ''))
+  const output = await run('tsswarm upgrade --allow-unsigned release/*', 1).finally(() =>
+    writeFileSync(config, ''),
+  )
 
   expect(output).toMatch(/^e: its SSH address leads to the host d, /m)
   expect(output).not.toContain('uploading')
 })
 
 test('a broken version stops at the first node and is taken back', async () => {
-  const output = await run('tsswarm upgrade --timeout 5s broken.tar.gz', 1)
+  const output = await run('tsswarm upgrade --allow-unsigned --timeout 5s broken.tar.gz', 1)
 
   expect(output.match(/^\w(?=: installing)/gm)).toEqual(['d'])
   expect(output).toMatch(/not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with /ms)
@@ -194,7 +196,7 @@ test('a token keeps its limits between the two versions', () => {
 
 test('without the command, the last manager takes a crashed version back, and reads its snapshot', async () => {
   const listSnapshots = (): string => hosts.runOn('a', 'find /var/lib/tsswarm/raft -name "*snap*"')
-  await run(`tsswarm upgrade --monitor 1h release/* >log 2>&1 &
+  await run(`tsswarm upgrade --allow-unsigned --monitor 1h release/* >log 2>&1 &
     until grep -q 'a: is healthy' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done
     kill -9 $!`)
   expect(listVersions()).toEqual([version, version, version, version, version])
@@ -256,7 +258,9 @@ test('a volume moves to the standby that the old version has made', () => {
 })
 
 test('the old version does not get the newer store, and refuses it if it is put back by hand', async () => {
-  expect(await run('tsswarm upgrade old.tar.gz', 1)).toContain('cannot read their store')
+  expect(await run('tsswarm upgrade --allow-unsigned old.tar.gz', 1)).toContain(
+    'cannot read their store',
+  )
 
   const unlock = `until echo ${unlockKey} | tsswarm swarm unlock; do sleep 0.5; done 2>&1`
   hosts.runOn(

@@ -50,7 +50,7 @@ beforeAll(async () => {
   writeFileSync(join(hosts.folder, 'compose.yaml'), STACK)
   const [{ path }] = await Promise.all([buildOwnArchive(), hosts.start()])
   await hosts.runScript(
-    `ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --archive ${path} a b`,
+    `ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --allow-unsigned --archive ${path} a b`,
   )
   await tsswarm('swarm update --production=false --yes')
   await tsswarm('load --input image.tar')

@@ -8,6 +8,7 @@
  * entries the new group must contain.
  */
 
+import { newSeededRandom } from '../../lib/random.ts'
 import { loadSnapshot } from '../../manager/consensus/persist.ts'
 import { planNewGroup } from '../../manager/force-new-cluster.ts'
 import { newRaftId } from '../../manager/member-join.ts'
@@ -71,7 +72,12 @@ function replace(world: World, node: SimNode, surviving: Surviving): void {
   const { identity: replaces, random } = options
   const raftId = newRaftId({ members: [], random })
   const member = { raftId, nodeId: node.id, raftAddr: node.raftAddr, addr: node.addr }
-  const { hardState, snapshot } = planNewGroup(surviving, member, world.wallMs())
+  const { hardState, snapshot } = planNewGroup(
+    surviving,
+    member,
+    world.wallMs(),
+    newSeededRandom(raftId),
+  )
   replaceLog(
     node.disk,
     'raft',

@@ -57,7 +57,7 @@ beforeAll(async () => {
   writePopularImages(join(hosts.home, 'images.tar'))
   for (const [name, { file }] of STACKS) writeFileSync(join(hosts.home, `${name}.yaml`), file)
   writeFileSync(join(hosts.home, 'keys'), s3.credentials)
-  add = `tsswarm machine add --manager --archive '${(await buildOwnArchive()).path}'`
+  add = `tsswarm machine add --manager --allow-unsigned --archive '${(await buildOwnArchive()).path}'`
   await run('ssh-keyscan -t ed25519 a b c >.ssh/known_hosts')
 })
 

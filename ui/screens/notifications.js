@@ -105,7 +105,7 @@ function AddDialog({ reload, onClose }) {
   const [form, bind] = useForm({ ...texts, Type: 'slack' })
   const [Kinds, setKinds] = useState(KINDS)
   const [FailuresOnly, setFailuresOnly] = useState(false)
-  const [logs, setLogs] = useState(/** @type {boolean | undefined} */ (undefined))
+  const [logs, setLogs] = useState(false)
   const { Name, Type } = form
   const isBeat = Type === 'heartbeat'
   const isMail = Type === 'email'
@@ -121,7 +121,7 @@ function AddDialog({ reload, onClose }) {
     Kinds: isBeat || Kinds.length === KINDS.length ? [] : Kinds,
     Stacks: isBeat ? [] : split(form.Stacks),
     FailuresOnly: !isBeat && FailuresOnly,
-    ...(!isBeat && logs !== undefined && { Logs: logs }),
+    ...(!isBeat && logs && { Logs: logs }),
   }
   const words = [
     ...['notify', 'add', Name || 'NAME', '--type', Type],
@@ -131,7 +131,7 @@ function AddDialog({ reload, onClose }) {
     ...body.Kinds.flatMap((each) => ['--kind', each]),
     ...body.Stacks.flatMap((each) => ['--stack', each]),
     ...(body.FailuresOnly ? ['--failures-only'] : []),
-    ...(body.Logs === undefined ? [] : [`--logs=${body.Logs}`]),
+    ...(body.Logs ? ['--logs'] : []),
   ]
   const run = async () => {
     if (!isBeat && Kinds.length === 0) throw new Error('choose at least one kind of message')
@@ -147,7 +147,7 @@ function AddDialog({ reload, onClose }) {
       ${KINDS.map((kind) => html`<${Checkbox} label=${`${kind}s`} isOn=${Kinds.includes(kind)} onValue=${(/** @type {boolean} */ isOn) => choose(kind, isOn)} />`)}
     </div>
     <${Checkbox} label="Send a success only if it ends a failure" isOn=${FailuresOnly} onValue=${setFailuresOnly} />
-    <${Checkbox} label="Add the last log lines of a failing site" isOn=${logs ?? Type !== 'ntfy'} onValue=${setLogs} />`
+    <${Checkbox} label="Add log lines, and the output of failed health checks" isOn=${logs} onValue=${setLogs} />`
   return html`
     <${ActionDialog} title="New destination" verb="Add" ...${{ words, run, onClose }}>
       <${Field} label="Name" required ...${bind('Name')} />

@@ -62,13 +62,17 @@ export function Tokens(access) {
         show: (token) =>
           isExpired(token, nowMs.peek())
             ? html`<${Badge} tone="stopped" word="expired" />`
-            : (token.ExpiresAt?.slice(0, 10) ?? 'never'),
+            : token.Paused
+              ? html`<${Badge} tone="waiting" word="paused" />`
+              : (token.ExpiresAt?.slice(0, 10) ?? 'never'),
       },
       {
         title: '',
         width: 12,
         show: (token) => [
-          rowButton('Edit', token.Name, TokenDialog, { ...access, token }),
+          token.Paused
+            ? rowButton('Resume', token.Name, ResumeDialog, { token })
+            : rowButton('Edit', token.Name, TokenDialog, { ...access, token }),
           rowButton('Remove', token.Name, RemoveDialog, { ...access, token }),
         ],
       },
@@ -98,7 +102,10 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
   const [form, bind] = useForm({ ...toForm(token), name: token?.Name ?? '', proof: '' })
   const title = token ? `Edit token ${token.Name}` : 'New token'
   if (
-    !tokens.some((each) => each.Role === 'admin' && !each.People && !isExpired(each, nowMs.peek()))
+    !tokens.some(
+      (each) =>
+        each.Role === 'admin' && !each.People && !each.Paused && !isExpired(each, nowMs.peek()),
+    )
   )
     return html`
       <${NoteDialog} ...${{ title, onClose }}>
@@ -148,6 +155,15 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
           </div>`
       }
       <${TokenField} label="Your admin token" hint="to confirm, because a token outlives this session" ...${bind('proof')} />
+    <//>`
+}
+
+/** @param {{ token: Token, onClose: () => void }} props */
+function ResumeDialog({ token: { Name }, onClose }) {
+  return html`
+    <${NoteDialog} title=${`Resume token ${Name}`} onClose=${onClose}>
+      <p>The swarm was restored, and this token may have been removed before that. If it is still wanted, confirm it on the command line, because it outlives this session:</p>
+      <${Command} words=${['token', 'resume', Name]} />
     <//>`
 }
 

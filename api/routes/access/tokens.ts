@@ -56,6 +56,7 @@ export const tokenRoutes: readonly Route[] = [
       CreatedAt: formatTime(token.meta?.createdMs ?? 0),
       ExpiresAt: token.expiresMs === 0 ? undefined : formatTime(token.expiresMs),
       HasCertificate: token.certificateHash !== '',
+      Paused: token.isPaused || undefined,
       Quota: token.quota && quotaToJson(token.quota),
       Usage: token.quota && quotaToJson(measure(token)),
       Domains: token.domains.length > 0 ? token.domains : undefined,
@@ -76,6 +77,13 @@ export const tokenRoutes: readonly Route[] = [
       throw new SwarmError('not-found', `token ${name} not found`)
     const token = withChange(await readView(api, ask), known, body, api.wallMs())
     await api.backend.write({ kind: 'tokenUpdate', tokenUpdate: { token } })
+  }),
+  serve('POST /tokens/:name/resume', async (api, ask, { name }) => {
+    const known = await getToken(api, ask)
+    if (name !== known.name && name !== known.id)
+      throw new SwarmError('not-found', `token ${name} not found`)
+    const token = { ...known, isPaused: false }
+    if (known.isPaused) await api.backend.write({ kind: 'tokenUpdate', tokenUpdate: { token } })
   }),
   serve('DELETE /tokens/:name', async (api, ask) => {
     const { id } = await getToken(api, ask)

@@ -6,6 +6,7 @@
 
 import { addAbortListener } from 'node:events'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { maySeeValues, newDenial, SEE_VALUES } from '../../../manager/model/access/access.ts'
 import { type ContainerUsage, emptyContainerUsage } from '../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { nextMessage, requestOnce } from '../../containers/container-messages.ts'
@@ -16,6 +17,8 @@ import { type Answer, type Api, encodeJsonLine, json, type Route } from '../../r
 import { containerState } from '../../shape/container.ts'
 import { usageToJson } from '../../shape/usage.ts'
 import { findContainer, getRunning } from './containers.ts'
+
+const PLAIN_PS_ARGS = ['', '-ef', 'aux']
 
 export const usageRoutes: readonly Route[] = [
   { method: 'GET', path: '/containers/:id/stats', answer: showUsage },
@@ -78,6 +81,11 @@ async function* measure(api: Api, task: Task, signal: AbortSignal): AsyncGenerat
 async function listProcesses(api: Api, ask: ApiRequest): Promise<Answer> {
   const { id: taskId, nodeId } = await getRunning(api, ask.params['id'] ?? '')
   const psArgs = ask.query.get('ps_args') ?? ''
+  if (!PLAIN_PS_ARGS.includes(psArgs) && !maySeeValues(ask.caller))
+    throw newDenial(
+      ask.caller,
+      `may give ps only -ef or aux, because it can print variables: this needs one of ${SEE_VALUES.join(', ')}`,
+    )
   const order = { kind: 'readProcesses', readProcesses: { taskId, psArgs } } as const
   const body = await requestOnce(api, nodeId, order)
   if (body?.kind !== 'processes')

@@ -42,6 +42,7 @@ import { withDigest } from '../images/registries.ts'
 /** Parsing a Compose file blocks the main thread. These two size limits keep that time short. */
 const FILE_BYTES_MAX = 256 * 1024
 const BUDGET_CHARACTERS = 800_000
+const ONLY_NAMES = 'the values of variables are hidden, because your role may not change the stack'
 
 type Edit = Input<'POST /stacks/:name/file/deploy'>
 
@@ -51,6 +52,12 @@ export const stackFileRoutes: readonly Route[] = [
       () => import('../../../rules/stack/export/project.ts'),
     )
     const view = await readView(api, ask)
+    const revision = listRevisions(view, name)[0]?.revision ?? 0
+    if (api.backend.hideValues !== undefined) {
+      const shown = await api.backend.hideValues(JSON.stringify(describeStack(view, name)))
+      const file = await api.backend.runPlan(() => exportProject(name, JSON.parse(shown)))
+      return { File: file, Revision: revision, Notices: [ONLY_NAMES] }
+    }
     const file = await api.backend.runPlan(() => exportProject(name, describeStack(view, name)))
     const notices = await withFile(api, name, { File: file }, async (request) =>
       listOmissions((await compareDeployment(api, request)).Changes),
@@ -58,7 +65,6 @@ export const stackFileRoutes: readonly Route[] = [
       if (!(error instanceof SwarmError)) throw error
       return [`the file cannot be deployed as it is: ${error.message}`]
     })
-    const revision = listRevisions(view, name)[0]?.revision ?? 0
     return { File: file, Revision: revision, Notices: notices }
   }),
   serve('GET /stacks/:name/original', async (api, ask, { name, revision: number = 0 }) => {

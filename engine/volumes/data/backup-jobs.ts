@@ -11,6 +11,7 @@ import {
 import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import { BLOCK_BYTES, type Contents } from '../../../rules/data/inodes.ts'
+import { BACKUP_COMMAND } from '../../../rules/reasons/quoted-output.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobProgress, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
@@ -173,7 +174,7 @@ export class BackupJobs {
 
   async #runCommand({ command, taskId }: VolumeOrder, signal: AbortSignal): Promise<void> {
     const failed = (reason: string): SwarmError =>
-      new SwarmError('failed-precondition', `the command before the backup ${reason}`)
+      new SwarmError('failed-precondition', `${BACKUP_COMMAND} ${reason}`)
     if (taskId === '') throw failed('has no running task to run in')
     const exec = { args: command, env: [], user: '', directory: '', isPrivileged: false }
     const session = await this.#options

@@ -166,8 +166,8 @@ export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identit
 }
 
 /**
- * Returns the rights of an identity. Throws SwarmError `unauthenticated` if its token was removed
- * or has expired.
+ * Returns the rights of an identity. Throws SwarmError `unauthenticated` if its token was removed,
+ * has expired or is paused.
  */
 export function getCaller(view: View, identity: Identity, wallMs: number): ApiCaller {
   if (identity.tokenId === '') return getLocalCaller(identity.narrowedTo)
@@ -178,6 +178,7 @@ export function getCaller(view: View, identity: Identity, wallMs: number): ApiCa
       'unauthenticated',
       `the token ${token.name} has expired: ask an administrator for a new one`,
     )
+  if (token.isPaused) throw new SwarmError('unauthenticated', describePause(token.name))
   const { id: tokenId, name, role, stacks, labels, grants } = token
   const caller = { tokenId, narrowedTo: identity.narrowedTo, name, role, stacks, labels, grants }
   const { quota, domains } = token
@@ -219,6 +220,19 @@ function includes(permissions: ReadonlySet<string>, permission: string): boolean
 /** Returns whether the caller's role has the permission, or one that includes it. */
 export function holds(caller: ApiCaller, permission: string): boolean {
   return includes(caller.allowed, permission)
+}
+
+/** These permissions let a caller put any variable to use, and it must send back what it has read. */
+export const SEE_VALUES = ['service:update', 'stack:update', 'container:create'] as const
+
+/** Returns whether the caller gets the values of variables, and the password hashes of routes. */
+export function maySeeValues(caller: ApiCaller): boolean {
+  return SEE_VALUES.some((permission) => may(caller, permission))
+}
+
+/** Says why a token is paused, and what ends the pause. */
+export function describePause(name: string): string {
+  return `the token ${name} is paused, because the swarm was restored: an administrator confirms it with "tsswarm token resume ${name}"`
 }
 
 export function isExpired({ expiresMs }: Token, wallMs: number): boolean {

@@ -4,7 +4,7 @@ import { member } from '../../../test/api-client.ts'
 import { service, storeWith, task } from '../../../test/build.ts'
 import { type Asker, specOf, TokenWorld } from '../../../test/token-world.ts'
 import { newFacts } from '../../problems/facts.ts'
-import { findQuotaProblems } from '../../problems/quotas.ts'
+import { findQuotaProblems } from '../../problems/tokens.ts'
 import { NOBODY } from './access.ts'
 import { checkQuota } from './quota.ts'
 

@@ -15,6 +15,7 @@ import { newValueHider } from '../../../rules/stack/stored-env.ts'
 import {
   ADMIN,
   type ApiCaller,
+  describePause,
   getCaller,
   isExpired,
   isInScope,
@@ -98,7 +99,8 @@ export function checkAs(
     check({ ...(rights ?? former), allowed: ADMIN.allowed }, rights === undefined)
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    const cause = newValueHider(listStoredValues(view, stack))(error.message)
+    const pause = view.tokens.get(claim.tokenId)?.isPaused ? ` (${describePause(claim.name)})` : ''
+    const cause = newValueHider(listStoredValues(view, stack))(error.message) + pause
     throw new SwarmError(
       'permission-denied',
       formatRefusal(stack, claim, rights === undefined, cause),
@@ -133,7 +135,8 @@ function findRights(
   wallMs: number,
 ): ApiCaller | undefined {
   const token = view.tokens.get(author.tokenId)
-  if (author.tokenId !== '' && (token === undefined || isExpired(token, wallMs))) return undefined
+  const isGone = token === undefined || token.isPaused || isExpired(token, wallMs)
+  if (author.tokenId !== '' && isGone) return undefined
   const caller = getCaller(view, author, wallMs)
   return isInScope(caller, labels) ? caller : undefined
 }

@@ -96,7 +96,7 @@ export const HARMLESS: Lists = {
     ...of('swarm', 'join-token ca unlock-key unlock'),
     ...of('registry', 'login logout ls'),
     ...of('context', 'create ls use inspect rm'),
-    ...of('token', 'create update ls rm whoami ca'),
+    ...of('token', 'create update ls rm resume whoami ca'),
     ...of('role', 'create update ls rm'),
   ],
   'it is about the traffic to tasks': [
