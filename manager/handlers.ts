@@ -56,6 +56,8 @@ import { newUpdateReconciler } from './orchestrator/update.ts'
 import { newExpiryReconciler } from './previews/expiry.ts'
 import { handleProductionUpdate } from './production.ts'
 import { handleCanaryVerdict, handleServicePromote } from './requests/canary.ts'
+import { passOpenGate } from './requests/guards/open-gate.ts'
+import { keepStackRoutes } from './requests/guards/stack-routes.ts'
 import {
   handleNetworkCreate,
   handleNetworkRemove,
@@ -125,12 +127,13 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
   passGate(view, request, changes, authored)
+  const opened = passOpenGate(view, request.body, changes, authored)
   const recorded = recordRevisions(view, request, changes, authored)
   const verified = withVerifications(view, request, { changes: recorded, reply }, authored)
   const gated = withCheckpoints(view, request, verified, authored)
-  const divisions = listDivisions(view, token ?? ADMIN, changes)
-  const warnings = [...(reply.warnings ?? []), ...divisions]
-  return { changes: fitSpecs(view, gated), reply: divisions[0] ? { ...reply, warnings } : reply }
+  const added = [...opened, ...listDivisions(view, token ?? ADMIN, changes)]
+  const warnings = [...(reply.warnings ?? []), ...added]
+  return { changes: fitSpecs(view, gated), reply: added[0] ? { ...reply, warnings } : reply }
 }
 
 function findToken(view: View, { body }: WriteRequest): Token | undefined {
@@ -144,7 +147,7 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'serviceCreate':
       return withMirrorPorts(view, handleServiceCreate(view, body.serviceCreate, context))
     case 'serviceUpdate': {
-      const updated = handleServiceUpdate(view, body.serviceUpdate, context)
+      const updated = handleServiceUpdate(view, keepStackRoutes(view, body.serviceUpdate), context)
       const checked = body.serviceUpdate.rollback
         ? checkRollback(view, body, updated, context)
         : withMirrorPorts(view, updated)

@@ -11,6 +11,7 @@ import { raceTimeout } from '../../lib/io/timeout.ts'
 import { may } from '../../manager/model/access/access.ts'
 import { ImageHolders } from '../../manager/model/images/holders.ts'
 import { isJob } from '../../manager/model/mode.ts'
+import { listServiceOpenings, warnOfOpenings } from '../../manager/model/routes/sites.ts'
 import { isWaiting } from '../../manager/model/start-order.ts'
 import { listMounted, listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
 import { isLeftOutOnPurpose } from '../../manager/model/volumes/missed-paths.ts'
@@ -110,9 +111,12 @@ export function describeData(
   const view = views.before ?? views.now
   const before = { view, services: listServices(view, subjects) }
   const later = { view: views.later, services }
+  const ids = [...before.services, ...services].map(({ id }) => id)
   const disk = listDiskNotes(view, views.placed ?? views.later, seesData ? services : [])
   return {
     Warnings: [
+      // The managers name what a stored change opens.
+      ...(views.before ? [] : warnOfOpenings(listServiceOpenings(view, views.later, ids))),
       ...listEndingRoutes(before, later),
       ...listEndingReach(before, later),
       ...listLoginWarnings(caller, before, later),

@@ -4,6 +4,7 @@
  */
 
 import { SwarmError } from '../../lib/errors.ts'
+import { passOpenGate } from '../../manager/requests/guards/open-gate.ts'
 import { handleRestricted } from '../../manager/requests/restricted-write.ts'
 import { handleServiceCreate, handleServiceUpdate } from '../../manager/requests/services.ts'
 import { checkRollback } from '../../manager/requests/stack-settings/rollback-authors.ts'
@@ -26,9 +27,10 @@ export function foreseeRefusal(
 ): string | undefined {
   const write = { identity, request: { caller: context.caller, body } }
   try {
-    handleRestricted(view, write, context, (seen, _request, inner) =>
+    const { changes } = handleRestricted(view, write, context, (seen, _request, inner) =>
       checkRollback(seen, body, handlePlanned(seen, body, inner), inner),
     )
+    passOpenGate(view, { kind: 'restricted', restricted: write }, changes, context)
     return undefined
   } catch (error) {
     if (error instanceof SwarmError) return error.message

@@ -1,14 +1,17 @@
-/** Says where a change leaves a login without its service, or a way around it (docs/logins.md). */
+/** Says where a change leaves a login without its service, or a way around a guard (docs/logins.md). */
 import { isEqual } from '../../lib/equal.ts'
 import { type ApiCaller, isScoped } from '../../manager/model/access/access.ts'
 import { describeMissingLogin } from '../../manager/model/routes/login-faults.ts'
 import { findLoginService, listLogins } from '../../manager/model/routes/logins.ts'
 import { listRoutedServices, listRoutes } from '../../manager/model/routes/routes.ts'
+import { toServedSite, toSite } from '../../manager/model/routes/sites.ts'
 import { formatNames } from '../../manager/model/routes/status.ts'
 import { listStackServices } from '../../manager/model/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { Service } from '../../proto/gen/objects.ts'
+import { hasGuard } from '../../rules/routes/guards.ts'
+import { describeOpening, listOpenings } from '../../rules/routes/openings.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
 import type { Side } from './protection-notes.ts'
 
@@ -21,22 +24,31 @@ export function listLoginWarnings(caller: ApiCaller, before: Side, later: Side):
       const isNew = !known.some(
         (old) => getRouteKey(old) === key && isEqual(old.logins, route.logins),
       )
-      const missing = route.logins
-        // A service of another stack may only be hidden from a token.
-        .filter(({ stack }) => isNew && (stack !== '' || !isScoped(caller)))
-        .flatMap((login) => describeMissingLogin(later.view, login) ?? [])
-        .map((text) => `the visitors of ${key} get 503: ${text}`)
-      const port = spec?.endpoint?.ports.find(
-        ({ targetPort, protocol }) => protocol === 'tcp' && [0, targetPort].includes(route.port),
+      return (
+        route.logins
+          // A service of another stack may only be hidden from a token.
+          .filter(({ stack }) => isNew && (stack !== '' || !isScoped(caller)))
+          .flatMap((login) => describeMissingLogin(later.view, login) ?? [])
+          .map((text) => `the visitors of ${key} get 503: ${text}`)
       )
-      if (port === undefined || route.logins.length === 0) return missing
-      return [
-        ...missing,
-        `${spec?.annotations?.name} also publishes its port ${port.targetPort}, where the login of ${key} does not apply: remove the published port`,
-      ]
     }),
   )
-  return [...new Set(warnings)]
+  const bypasses = later.services.flatMap(({ spec }) => listOpenPorts(later.view, spec))
+  return [...new Set([...warnings, ...bypasses])]
+}
+
+/** Names the published ports that lead to the same port of the container as a guarded route. */
+function listOpenPorts(view: View, spec: Service['spec']): readonly string[] {
+  const site = toSite(view, spec)
+  if (site.ports.length === 0) return []
+  const guarded = { ...site, ports: [], routes: site.routes.filter(hasGuard) }
+  return listOpenings([guarded], [{ ...guarded, ports: site.ports }])
+    .filter((opening) => opening.kind === 'wider')
+    .filter(({ was, is }) => [0, is.route.port].includes(was.route.port))
+    .map(
+      ({ was, is }) =>
+        `${site.service} also publishes its port ${is.route.port}, where the guards of ${was.name} do not apply: remove the published port`,
+    )
 }
 
 /** Names the routes of other services whose logins ask one of the removed services. */
@@ -58,21 +70,16 @@ export function listStrandedLogins(before: View, removed: readonly Service[]): r
   )
 }
 
-/** Warns of the open hosts that a preview has in place of the file's routes with a login. */
+/** Warns of the routes that a preview has in place of the file's, if they lack its guards. */
 export function listOpenPreviews(after: View, { name, services }: StackDeploy): readonly string[] {
   return listStackServices(after, name).flatMap((service) => {
-    const given = services.find(
-      (each) => each.annotations?.name === service.spec?.annotations?.name,
-    )
-    const inFile = listRoutes(after, given)
-    const guarded = inFile.find(({ logins }) => logins.length > 0)
-    if (guarded === undefined) return []
-    return listRoutes(after, service.spec)
-      .filter((route) => listLogins(after, service, route).length === 0)
-      .filter((route) => !inFile.some((each) => isEqual(each, route)))
+    const site = toServedSite(after, service)
+    const given = services.find((each) => each.annotations?.name === site.service)
+    return listOpenings([{ ...toSite(after, given), ports: [] }], [{ ...site, ports: [] }])
+      .filter((opening) => opening.kind === 'wider' && !hasGuard(opening.is.route))
       .map(
-        (route) =>
-          `the preview's route ${getRouteKey(route)} has no login, although ${getRouteKey(guarded)} in the file has one: add that option to --route, or protect all previews with "tsswarm route update --preview-login"`,
+        (opening) =>
+          `in the preview, ${describeOpening(opening)}: give it again with --route, or protect all previews with "tsswarm route update --preview-login"`,
       )
   })
 }

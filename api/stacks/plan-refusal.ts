@@ -36,7 +36,7 @@ export async function throwWithDenials(
   throw all?.includes('\n') ? new SwarmError(error.code, all) : error
 }
 
-/** An administrator is refused only for the rights of those who have stored an input. */
+/** An administrator is refused only as an agent, or for the rights of those who have stored an input. */
 async function foreseeForAdmin(
   { backend, wallMs }: Api,
   body: PlannedWrite,
@@ -46,6 +46,7 @@ async function foreseeForAdmin(
   const view = await backend.read('stale')
   const hasNoAuthors =
     body.kind === 'stackDeploy' &&
+    !body.stackDeploy.keepsGuards &&
     CLAIMS.inputs(view, body.stackDeploy).length === 0 &&
     !readSettings(view, body.stackDeploy.name).routes.some(({ author }) => author)
   if (hasNoAuthors) return undefined

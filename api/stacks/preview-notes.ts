@@ -8,8 +8,6 @@ import {
   nameKeptSource,
 } from '../../manager/model/mounts/kept-volumes.ts'
 import { isProduction } from '../../manager/model/production.ts'
-import { findPasswordHash, hasPreviewLogin } from '../../manager/model/routes/logins.ts'
-import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { toPreviewRequest } from '../../manager/model/stack-settings/preview-isolation.ts'
 import {
   findPreview,
@@ -24,13 +22,11 @@ import type { StackDeploy } from '../../proto/gen/control.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
 import type { PreviewJson } from '../../rules/api/stacks.ts'
 import { listUnkeptPaths } from '../../rules/data/image-volumes.ts'
-import { getRouteKey } from '../../rules/routes/route.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { formatTime } from '../shape/objects.ts'
 import type { Subjects } from './data-notes.ts'
 import { listOpenPreviews } from './login-notes.ts'
 import { dataToJson } from './preview-data.ts'
-import { describeEndedPreviewLogin } from './protection-notes.ts'
 
 type Texts = Readonly<Record<'Notes' | 'Warnings', readonly string[]>>
 
@@ -127,13 +123,6 @@ export function describeKeeping(view: View, stack: string): readonly string[] {
         ]
       : []),
   ]
-}
-
-/** Names the routes that lose their login when the preview becomes an ordinary stack. */
-export function listKeepingWarnings(view: View, stack: string): readonly string[] {
-  return listStackServices(view, stack)
-    .filter((service) => hasPreviewLogin(view, service) && !findPasswordHash(view, service))
-    .flatMap(({ spec }) => listRoutes(view, spec).map(getRouteKey).map(describeEndedPreviewLogin))
 }
 
 /** The volume of an image's `VOLUME` joins the preview only with the first task of its service. */

@@ -3,8 +3,8 @@
 import { isEqual } from '../../lib/equal.ts'
 import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
 import { isOwnName } from '../../manager/model/access/grants.ts'
-import { hasPreviewLogin } from '../../manager/model/routes/logins.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
+import { toSite } from '../../manager/model/routes/sites.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
 import { findMissingSecret } from '../../manager/model/volumes/backups.ts'
 import { listLeftOut, listOverridden } from '../../manager/model/volumes/declared-settings.ts'
@@ -19,7 +19,8 @@ import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { type BackupSettings, emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { getRouteKey, listLostGuards } from '../../rules/routes/route.ts'
+import { EntranceMap, listEntrances } from '../../rules/routes/entrances.ts'
+import { getRouteKey } from '../../rules/routes/route.ts'
 import { listSecretNames, wantsFileSystem } from '../../rules/volume-settings.ts'
 
 /** A state of the swarm, and the services of the request in that state. */
@@ -27,31 +28,18 @@ export type Side = { readonly view: View; readonly services: readonly Service[] 
 
 /** A route that passes to another service of the request does not end. */
 export function listEndingRoutes(before: Side, later: Side): readonly string[] {
-  const kept = new Map(
-    later.services.flatMap((service) =>
-      listRoutes(later.view, service.spec).map((route) => [getRouteKey(route), { route, service }]),
-    ),
-  )
-  return before.services.flatMap((service) =>
-    listRoutes(before.view, service.spec).flatMap((route) => {
-      const key = getRouteKey(route)
-      const next = kept.get(key)
-      if (next === undefined)
-        return `route ${key} ends: ${service.spec?.annotations?.name} no longer gets its requests`
-      const dropped = listLostGuards(route, next.route).join(' and ')
-      const leavesPreview =
-        hasPreviewLogin(before.view, service) && !hasPreviewLogin(later.view, next.service)
-      return [
-        dropped &&
-          `route ${key} loses ${dropped}, and lets more clients in: each version of a route has only its own options, so add that to the route again if it should stay`,
-        leavesPreview ? describeEndedPreviewLogin(key) : '',
-      ].filter(Boolean)
+  const entrances = later.services.flatMap(({ spec }) => listEntrances(toSite(later.view, spec)))
+  const [kept, map] = [new Set(entrances.map(({ name }) => name)), new EntranceMap(entrances)]
+  return before.services.flatMap(({ spec }) =>
+    listRoutes(before.view, spec).flatMap((route) => {
+      const name = `route ${getRouteKey(route)}`
+      if (kept.has(name)) return []
+      const heir = map.find(route.host, route.path || '/')
+      return heir === undefined
+        ? `${name} ends: ${spec?.annotations?.name} no longer gets its requests`
+        : `${name} ends: its requests now go to ${heir.name} of ${heir.service}`
     }),
   )
-}
-
-export function describeEndedPreviewLogin(key: string): string {
-  return `route ${key} loses the login of previews, and lets more clients in: to keep them out, give the route a login of its own`
 }
 
 export function listEndingProtection(

@@ -138,6 +138,7 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     ...objects,
     name,
     prune: body.Prune ?? false,
+    keepsGuards: body.KeepGuards ?? false,
     leavesVolumes: body.LeaveVolumes ?? [],
     expectedRevision: body.ExpectedRevision,
     routeEdit: body.RouteEdit && readRouteEdit(body.RouteEdit),

@@ -6,6 +6,7 @@ import { listLine } from '../../manager/model/checkpoints/line.ts'
 import { listPoints } from '../../manager/model/checkpoints/points.ts'
 import { describeLostRevision } from '../../manager/model/checkpoints/revisions.ts'
 import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
+import { keepStackGuards } from '../../manager/model/routes/kept-guards.ts'
 import { findStackName, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { isDiscarded } from '../../manager/model/volumes/copies.ts'
 import { listGroup, listUserServices, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
@@ -124,6 +125,7 @@ export async function planRewind(
     Effects: [
       describeServices(view, subject, Revision),
       ...choices.map((each) => describeChoice(view, each, wallMs)),
+      ...keepStackGuards(view, name, services).notes,
       ...describeUndo(view, choices),
     ],
     Warnings: [

@@ -19,8 +19,8 @@ import type { Flags } from '../command.ts'
 import { changeStack } from '../stack/change-stack.ts'
 import { pinServices } from '../stack/deploy.ts'
 import { fetchSettings } from '../stack/stored-settings.ts'
-import { checkLifetime, checkMounts, checkVolumes } from './keep-data.ts'
-import { checkRouteEdit, checkRoutes, withKeptTraefik } from './keep-routes.ts'
+import { checkLifetime, checkServices, checkVolumes } from './keep-data.ts'
+import { withKeptTraefik } from './keep-traefik.ts'
 import { newPartHider, withoutValues } from './plan-secrets.ts'
 import { defineTool, stackName, type Tool, type ToolCall } from './tool.ts'
 
@@ -62,18 +62,23 @@ export const WRITE_TOOLS: readonly Tool[] = [
   defineTool({
     name: 'rollback',
     description: `${OPERATIONS['POST /stacks/:name/rollback'].summary}, ${WAITS}. The data of volumes and the routes from RouteEdit stay as they are.`,
-    input: extend(OPERATIONS['POST /stacks/:name/rollback'].query, { name: stackName }, { Detach }),
+    input: extend(
+      omit(OPERATIONS['POST /stacks/:name/rollback'].query, 'keepguards'),
+      { name: stackName },
+      { Detach },
+    ),
     run: async (call, { Detach: isDetached, ...input }) => {
       const { client, secrets } = call
       const plan = await client.ask('POST /stacks/:name/rollback/plan', input)
-      const current = await fetchSpecs(client, input.name)
       await checkVolumes(client, plan, [])
-      checkMounts(plan.Changes, current)
-      checkRoutes(plan.Changes, { current })
-      const expected = input.expected ?? plan.Revision
+      checkServices(plan.Changes)
+      // A daemon of an earlier release would ignore the parameter, but it refuses the field.
+      const body = { KeepGuards: true }
+      await client.ask('POST /stacks/:name', { name: input.name, plan: true, body })
+      const guarded = { ...input, expected: input.expected ?? plan.Revision, keepguards: true }
       const send = async (): Promise<StackChanges> => {
         beginChange(call)
-        const reply = await client.ask('POST /stacks/:name/rollback', { ...input, expected })
+        const reply = await client.ask('POST /stacks/:name/rollback', guarded)
         // Only now can the values of the old revision be read.
         await secrets.learn(input.name)
         return reply
@@ -101,8 +106,9 @@ async function planFile(call: ToolCall, input: Deployment): Promise<Planned> {
     for (const notice of notices) world.warn(`note: ${hide(notice)}`)
     const post = (isPlan: boolean, more: DeploymentBody): Promise<StackChanges> => {
       const own = { ExpiresSeconds: seconds, RouteEdit: routes, EnvRevision: envRevision }
+      const body = { ...objects, ...own, ...more, KeepGuards: true }
       return client
-        .ask('POST /stacks/:name', { name, plan: isPlan, body: { ...objects, ...own, ...more } })
+        .ask('POST /stacks/:name', { name, plan: isPlan, body })
         .catch((error: unknown) => fail(locate(error)))
     }
     const current = await fetchSpecs(client, name)
@@ -113,15 +119,7 @@ async function planFile(call: ToolCall, input: Deployment): Promise<Planned> {
     const Services = specs.map((Spec) => ({ Spec }))
     const planned = await post(true, { Services, ExpectedRevision: input.Expect })
     await checkVolumes(client, planned, specs)
-    checkMounts(planned.Changes, current)
-    checkRoutes(planned.Changes, { current, specs, edit: routes })
-    if (routes !== undefined) {
-      const { Routes } = await client.ask('GET /stacks/:name/settings', { name })
-      checkRouteEdit(
-        Routes.map(({ Route }) => Route),
-        routes,
-      )
-    }
+    checkServices(planned.Changes)
     const send = async (): Promise<StackChanges> => {
       secrets.learnObjects(Services)
       // A plan looks no image up. That would send a stored value in its name to any registry.

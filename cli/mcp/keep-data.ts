@@ -1,7 +1,7 @@
-/** Refuses the deployments and rollbacks of an agent that would make the swarm give up data. */
+/** Refuses the deployments and rollbacks of an agent that would make the swarm give up data or a service. */
 import { CONTAINER } from '../../lib/docker/spec-paths.ts'
 import { refusal } from '../../lib/errors.ts'
-import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
 import type { ChangeJson, StackChanges } from '../../rules/api/stacks.ts'
 import { extensionsOf } from '../../rules/docker/extensions.ts'
 import type { Client } from '../client.ts'
@@ -24,23 +24,16 @@ export async function checkLifetime(client: Client, name: string, seconds: numbe
 }
 
 /**
- * Throws unless each service keeps its volumes where they are. The managers refuse no swap in a
- * preview, and their refusals name a flag that an agent does not have.
+ * Throws unless each service stays, and keeps its volumes where they are. The managers refuse no
+ * swap in a preview, and their refusals name a flag that an agent does not have.
  */
-export function checkMounts(changes: readonly ChangeJson[], current: readonly Json[]): void {
+export function checkServices(changes: readonly ChangeJson[]): void {
   const services = changes.filter(({ Kind }) => Kind === 'service')
-  const isAnyNew = services.some(({ Action }) => Action === 'create')
   for (const { Name, Action, Fields = [] } of services) {
+    if (Action === 'remove') throw refusal(`this would remove service ${Name}: ${ADVICE}`)
     const fields = Fields.filter(({ Path }) => Path === MOUNTS.join('.'))
     const kept = fields.flatMap(({ After }) => After ?? []).map(describeMount)
-    // A new service may take the place of a removed one, and the plan does not show its mounts.
-    const former =
-      Action === 'remove' && isAnyNew
-        ? listAt(
-            current.find((spec) => textAt(spec, 'Name') === Name),
-            ...MOUNTS,
-          )
-        : fields.flatMap(({ Before }) => Before ?? [])
+    const former = fields.flatMap(({ Before }) => Before ?? [])
     // Two names that the plan hides can differ.
     const lost = former
       .map(describeMount)

@@ -6,16 +6,25 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode } from '../../lib/errors.ts'
 import { at, type Json, listAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
-import { newValueHider } from '../../rules/stack/stored-env.ts'
+import { HIDDEN_LENGTH_MIN, newValueHider } from '../../rules/stack/stored-env.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { hideMissingArguments, listCommandSecrets } from './command-secrets.ts'
 
 const URL_PASSWORD = /(?<=:\/\/[^\s/:@]{0,200}:)[^\s/@]{1,500}(?=@)/g
+/** Such as `pin=1234` and `"PIN": "1234"`. The value is only looked at, so that it can be a name too. */
+const ASSIGNMENT = /(?<!\w)(\w{1,100})(?=\\?["']? ?[=:] ?\\?["']?([^\s"'\\,;&)}\]]{1,100}))/g
+const WORD = /[\p{L}\p{N}]+/gu
+const SECRET_NAME = /PASS|PWD|SECRET|TOKEN|(?:^|_)(?:KEY|PIN|PW)(?:_|$)/i
+/** A shorter word occurs in too many texts to be hidden without its name. */
+const WORD_LENGTH_MIN = 4
 const SWARM_TOKEN = /\b(?:TSWTKN|SWMTKN|SWMKEY)-1-[\w+/-]+/g
 
 export class KnownSecrets {
   readonly #client: Client
   readonly #values = new Set<string>()
+  /** The short values with their names, as `name=value`, and those that count as secrets alone. */
+  readonly #assignments = new Set<string>()
+  readonly #words = new Set<string>()
   /** A variable often holds the name of a stack or service, without which no answer is of use. */
   readonly #serviceNames = new Set<string>()
   /** The audit log records each call for stored values, so each revision is fetched once. */
@@ -28,7 +37,7 @@ export class KnownSecrets {
 
   readonly hide = (text: string): string => {
     this.#hideValues ??= this.#newHider()
-    return hideMissingArguments(this.#hideValues(text))
+    return hideMissingArguments(this.#hideShort(this.#hideValues(text)))
       .replace(URL_PASSWORD, '…')
       .replace(SWARM_TOKEN, '…')
   }
@@ -50,7 +59,8 @@ export class KnownSecrets {
   learnObjects(services: readonly Json[], tasks: readonly Json[] = []): void {
     for (const service of services) this.#serviceNames.add(textAt(service, 'Spec', 'Name'))
     for (const container of [...services, ...tasks].flatMap(listContainers)) {
-      for (const variable of textsAt(container, 'Env')) this.#add(splitVariable(variable)[1])
+      for (const variable of textsAt(container, 'Env'))
+        this.#addVariable(...splitVariable(variable))
       for (const value of listCommandSecrets(container)) this.#add(value)
     }
     this.#hideValues = undefined
@@ -66,8 +76,26 @@ export class KnownSecrets {
     const stored = await this.#client
       .ask('POST /stacks/:name/env/values', { name })
       .catch(unlessHidden)
-    for (const { Value } of stored?.Variables ?? []) this.#add(Value)
+    for (const { Name, Value } of stored?.Variables ?? []) this.#addVariable(Name, Value)
     this.#fetched.add(revision)
+  }
+
+  #addVariable(name: string, value: string): void {
+    this.#add(value)
+    if (value.length >= HIDDEN_LENGTH_MIN) return
+    this.#assignments.add(`${name.toLowerCase()}=${value}`)
+    if (value.length >= WORD_LENGTH_MIN && SECRET_NAME.test(name)) this.#words.add(value)
+  }
+
+  #hideShort(text: string): string {
+    let [shown, end] = ['', 0]
+    for (const { 1: name = '', 2: value = '', index } of text.matchAll(ASSIGNMENT)) {
+      if (index < end || !this.#assignments.has(`${name.toLowerCase()}=${value}`)) continue
+      const start = text.indexOf(value, index + name.length)
+      shown += `${text.slice(end, start)}…`
+      end = start + value.length
+    }
+    return (shown + text.slice(end)).replace(WORD, (word) => (this.#words.has(word) ? '…' : word))
   }
 
   #add(value: string): void {

@@ -235,7 +235,8 @@ test.each(['use=staff', 'allow=10.0.0.0/8', 'deny=10.0.0.0/8', `user=a:$$1$$a$$$
     expect(await deploy(agent, shop())).toMatch(OPENS)
     expect(await agent.call('rollback', { name: 'shop', revision: 1, Detach: true })).toMatch(OPENS)
     expect(swarm.backend.store.view().index).toBe(index)
-    expect(await deploy(agent, routed(`${route},compress`, 'b.test:80'))).toContain('revision 3')
+    expect(await deploy(agent, routed(route, 'b.test:80'))).toMatch(OPENS)
+    expect(await deploy(agent, routed(`${route},compress`))).toContain('revision 3')
     expect(await agent.call('rollback', { name: 'shop', revision: 2, Detach: true })).toContain(
       'revision 4',
     )
@@ -252,7 +253,7 @@ test('a route keeps its list if it is remembered, or made of stored values', asy
   expect(await deploy(agent, routed('$SITE/a:80,allow=$B'))).toMatch(/^ERROR .*a person must/s)
   expect(await deploy(agent, routed('$SITE/a:80,allow=$A,allow=$B'))).toMatch(/a person must/)
   expect(await deploy(agent, { ...file, RouteEdit })).toMatch(/^ERROR .*a person must/s)
-  const more = { ...routed('$SITE/a:81,allow=$A'), ...adding('a.test:80') }
+  const more = { ...routed('$SITE/a:81,allow=$A'), ...adding('a.test:80,allow=10.1.0.0/16') }
   expect(await deploy(agent, more)).toContain('revision 2')
 })
 

@@ -88,19 +88,18 @@ test.each(['stack keep pr-1', 'service update -d --label-rm com.docker.stack.nam
     await run('route update --preview-login auth_proxy:80/')
     await deploy('pr-1', `web: ${routed('a.test:80')}`, ...PREVIEW)
 
-    expect((await run(command)).err).toContain('route pr.test loses the login of previews')
+    expect((await run(command)).err).toContain('route pr.test loses login')
   },
 )
 
-test("a preview says that it lacks the login of the file's route", async () => {
+test("a preview says that its stored route lacks the new login of the file's route", async () => {
   const web = `web: ${routed('a.test:80,use=staff')}`
   await deploy('shop', web)
+  await deploy('pr-1', `web: ${routed('a.test:80')}`, ...PREVIEW)
 
-  expect((await deploy('pr-1', web, ...PREVIEW)).err).toMatch(
-    /pr.test has no login.*--preview-login/,
-  )
+  expect((await deploy('pr-1', web)).err).toMatch(/pr.test of pr-1_web opens.*--preview-login/)
   await run('route update --preview-login auth_proxy:80/')
-  expect((await deploy('pr-1', web, ...PREVIEW)).err).not.toContain('has no login')
+  expect((await deploy('pr-1', web)).err).not.toContain('opens')
 })
 
 test.each(['stack rm auth', 'service rm auth_proxy'])(

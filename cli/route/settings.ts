@@ -1,12 +1,14 @@
 /** `tsswarm route update` shows and changes the settings of the routers and of ACME. */
 
 import { at, type Json, objectAt, setAt, textAt } from '../../lib/json/json.ts'
+import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
 import type { Reply } from '../../rules/api/operations.ts'
 import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
+import { formatLoosened, listLoosened } from '../../rules/routes/guards.ts'
 import { parseHost } from '../../rules/routes/parse-route.ts'
-import { DEFAULT_ROUTERS, HEADER_BYTES, listLostGuards } from '../../rules/routes/route.ts'
+import { DEFAULT_ROUTERS, HEADER_BYTES } from '../../rules/routes/route.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
-import { parseMiddleware } from '../../rules/routes/routing-spec.ts'
+import { parseMiddleware, parsePreviewLogin } from '../../rules/routes/routing-spec.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { editLabels } from '../service/label.ts'
 import { readListEdit } from '../service/list-edit.ts'
@@ -261,13 +263,20 @@ export function printSettings({ flags, world }: Invocation, routing: Reply<'GET 
 }
 
 function listWeakened(before: RoutingJson, after: RoutingJson): readonly string[] {
-  return Object.entries(before.Middlewares ?? {}).flatMap(([name, was]) => {
+  const toRoute = ({ PreviewLogin = '' }: RoutingJson): Route => ({
+    ...emptyRoute,
+    logins: parsePreviewLogin(PreviewLogin),
+  })
+  const ofPreviews = formatLoosened(listLoosened(toRoute(before), toRoute(after)))
+  const ofMiddlewares = Object.entries(before.Middlewares ?? {}).flatMap(([name, was]) => {
     const is = textAt(after.Middlewares, name)
     if (is === was || at(after.Middlewares, name) === undefined) return []
-    const lost = listLostGuards(parseMiddleware(was), parseMiddleware(is)).join(' and ')
+    const lost = formatLoosened(listLoosened(parseMiddleware(was), parseMiddleware(is)))
     if (lost === '') return []
-    return `middleware ${name} loses ${lost}, so routes with use=${name} let more clients in: --middleware-add replaces all its options, so repeat those that should stay`
+    return `middleware ${name} ${lost}, so routes with use=${name} let more clients in: --middleware-add replaces all its options, so repeat those that should stay`
   })
+  if (ofPreviews === '') return ofMiddlewares
+  return [...ofMiddlewares, `each route of a preview ${ofPreviews}, and lets more clients in`]
 }
 
 function editSettings(before: RoutingJson, flags: Flags): Json {

@@ -120,7 +120,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
     // The rate limit comes first, so that it also limits the guessing of passwords.
     ...formatRateCheck(route, formatAnswer(429, 'too many requests')),
     ...formatPassword(planned),
-    ...formatLoginChecks(route.logins),
+    ...formatLoginChecks(route.logins, planned.trustedHeaders),
     ...when(
       maxBodyBytes > 0,
       `${formatAnswer(413, 'the body is too large')} if { req.hdr_val(content-length) gt ${maxBodyBytes} }`,

@@ -45,8 +45,14 @@ export function formatLoginGlobals(
   ]
 }
 
-/** Returns the actions that let a request go on only if each login service has agreed. */
-export function formatLoginChecks(logins: readonly RouteLogin[]): readonly string[] {
+/**
+ * Returns the actions that let a request go on only if each login service has agreed. They also
+ * remove the `trusted` headers of the service's other logins, except for a client's own credentials.
+ */
+export function formatLoginChecks(
+  logins: readonly RouteLogin[],
+  trusted: readonly string[] = [],
+): readonly string[] {
   const names = logins.flatMap(({ headers }) => headers)
   const unavailable = formatAnswer(503, 'the login service does not answer')
   return [
@@ -63,6 +69,7 @@ export function formatLoginChecks(logins: readonly RouteLogin[]): readonly strin
       ]
     }),
     ...formatRemoval(names.filter((name) => CREDENTIALS.includes(name))),
+    ...formatRemoval(trusted.filter((name) => !CREDENTIALS.includes(name))),
   ]
 }
 

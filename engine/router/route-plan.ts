@@ -33,6 +33,8 @@ export type PlannedRoute = {
   readonly route: Route
   /** Why the route cannot be served. */
   readonly fault: string | undefined
+  /** The headers that the logins of the service's other routes set. Its tasks may trust them. */
+  readonly trustedHeaders?: readonly string[]
   /** Whether the backend takes the router's questions to a login service, and no visitors. */
   readonly isLogin?: true
 }
@@ -91,10 +93,25 @@ export function planRoutes(
       clientHeader: TOKEN.test(settings.clientHeader) ? settings.clientHeader : '',
       trustedProxies: settings.trustedProxies.filter(isSubnet),
     },
-    routes: [...routes.values()],
+    routes: withTrustedHeaders([...routes.values()]),
     logins: planLogins([...routes.values()]),
     faults,
   }
+}
+
+function withTrustedHeaders(routes: readonly PlannedRoute[]): readonly PlannedRoute[] {
+  const listHeaders = ({ route }: PlannedRoute): readonly string[] =>
+    route.logins.flatMap(({ headers }) => headers).filter((name) => TOKEN.test(name))
+  const byService = new Map(
+    [...Map.groupBy(routes, ({ serviceId }) => serviceId)].map(([id, own]) => [
+      id,
+      new Set(own.flatMap(listHeaders)),
+    ]),
+  )
+  return routes.map((planned) => {
+    const others = byService.get(planned.serviceId)?.difference(new Set(listHeaders(planned)))
+    return others?.size ? { ...planned, trustedHeaders: [...others] } : planned
+  })
 }
 
 function planLogins(routes: readonly PlannedRoute[]): readonly PlannedRoute[] {

@@ -15,10 +15,11 @@ import { isWanted } from '../../proto/task-state.ts'
 import { newMessage } from '../../rules/reasons/codes.ts'
 import { isOwnFailure } from '../model/history/result.ts'
 import { withRevision } from '../model/history/service-history.ts'
+import { limitNotes, withNotes } from '../model/history/undo.ts'
 import { newDirtyTest } from '../model/outdated-task.ts'
 import { countCanaryTasks } from '../model/routes/canary.ts'
 import { findRouteObstacle } from '../model/routes/claims.ts'
-import { keepServiceLogins } from '../model/routes/kept-logins.ts'
+import { keepServiceGuards } from '../model/routes/kept-guards.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { withSuccession } from '../model/succession/succession.ts'
 import { getState, newTask, withDesired } from '../model/task.ts'
@@ -153,16 +154,14 @@ function findFailure({ now }: Round, service: Service, { tasks }: Slot): string 
 function revert({ view, now, wallMs }: Round, service: Service, failure: string): KeyOutcome {
   const cause = failure.slice(0, REASON_LENGTH_MAX)
   const code = service.canary?.failure ? 'canary-failed-requests' : 'canary-failed-task'
-  const said = newMessage(`update rolled back because ${cause}`, ['rolled-back', code], cause)
+  const { spec: old, notes } = keepServiceGuards(view, service.spec, service.previousSpec)
+  const message = [`update rolled back because ${cause}`, ...limitNotes(notes)].join('; ')
+  const said = newMessage(message, ['rolled-back', code], cause)
   // A bad canary must end even if the old routes cannot return. The service then keeps its labels.
-  const isBlocked = findRouteObstacle(view, service) !== undefined
-  const { spec, previousSpec: old } = service
-  const previousSpec =
-    old && isBlocked
-      ? { ...old, annotations: spec?.annotations }
-      : keepServiceLogins(view, spec, old)
+  const isBlocked = findRouteObstacle(view, { ...service, previousSpec: old }) !== undefined
+  const previousSpec = old && isBlocked ? { ...old, annotations: service.spec?.annotations } : old
   const rolledBack = defined(
-    rollBack({ ...service, previousSpec }, { now, wallMs, ...said }),
+    rollBack({ ...withNotes(service, notes), previousSpec }, { now, wallMs, ...said }),
     'a canary has a stable spec',
   )
   const object = withRevision({ view, now, wallMs, author: '' }, rolledBack, 'failed')

@@ -368,7 +368,7 @@ describe.each([
     expect([story.tasks('new').length, story.running()]).toEqual([3, 3])
   })
 
-  test('a failed update is paused if another service has published a port of the previous spec', () => {
+  test('a failed update goes back without a port that another service has published since', () => {
     const story = begin({ update: { failureAction: 'rollback' } })
     const ports = [{ ...emptyPortConfig, publishedPort: 9_000, targetPort: 80 }]
     const web = story.world.getService('web')
@@ -388,9 +388,10 @@ describe.each([
     story.report(story.tasks('new')[0], 'failed')
 
     expect(story.status()).toMatchObject({
-      state: 'paused',
-      message: expect.stringContaining('publishes port 9000/tcp, which another service now uses'),
+      state: 'rollback-started',
+      message: expect.stringContaining('published port 9000:80 of web stays closed'),
     })
+    expect(story.world.getService('web').spec?.endpoint?.ports).toEqual([])
   })
 
   test('a failed update is paused if the previous spec refers to a removed secret', () => {

@@ -37,12 +37,13 @@ import { isBackupSecret } from '../model/backup-schedule.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { resume, withNextRun } from '../model/history/one-time.ts'
 import { hasJobFailed } from '../model/history/result.ts'
-import { occasionOf } from '../model/history/service-history.ts'
+import { MANAGERS, occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { findUnfinishedRun } from '../model/history/unfinished-run.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import { keepStackGuards } from '../model/routes/kept-guards.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { countSlots } from '../model/stack-settings/previews.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
@@ -321,9 +322,11 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   const isKept = settings.preview?.wasOrdinary === true && settings.preview.end === 'none'
   const preview = isKept ? undefined : settings.preview
   draft.apply(putSettings(view, { ...settings, deployedRevision: 0, preview }, context.random))
-  const services = withMovedFolders(view, name, listFormerSpecs(view, wanted)).map((spec) =>
+  const former = withMovedFolders(view, name, listFormerSpecs(view, wanted)).map((spec) =>
     withStackRoutes(view, settings, spec),
   )
+  const isAutomatic = request.isAutomatic || context.isOfRewind || context.author === MANAGERS
+  const services = isAutomatic ? keepStackGuards(view, name, former).specs : former
   const stack = { name, services, isRollback: true }
   if (stack.services.length === 0)
     throw new SwarmError(

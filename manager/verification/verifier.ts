@@ -116,7 +116,8 @@ function verify(round: Round, subject: Subject, verification: Verification): Key
       const obstacle = isUndone ? '' : verification.obstacle || judgement.obstacle
       const reason = limitText(judgement.reason)
       const failed = { ...end(round, verification, 'failed'), reason, obstacle, culpritId, tasks }
-      const notes = listNotes(round, { ...subject, verification: failed }, failed)
+      const advice = listNotes(round, { ...subject, verification: failed }, failed)
+      const notes = [...verification.notes, ...advice]
       return store({ ...failed, notes: notes.slice(0, NOTES_MAX) })
     }
     default:
@@ -151,7 +152,10 @@ function undoService(round: Round, service: Service, verification: Verification)
     return { ...service, verification: { ...verification, obstacle: limitText(undone) } }
   const noted = {
     ...undone,
-    verification: { ...verification, rollbackRevision: undone.specVersion },
+    verification: {
+      ...(undone.verification ?? verification),
+      rollbackRevision: undone.specVersion,
+    },
   }
   const after = new Draft(view)
   after.apply([toChange(noted)])

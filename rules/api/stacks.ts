@@ -159,6 +159,8 @@ const DATA_OPTIONS = {
 
 const ECHOED = 'changes nothing, so that a client can send back what `GET /stacks/:name` returns'
 
+const KeepGuards = about(flag, 'refuse to lift or bypass a guard, or to change a login service')
+
 export type DeploymentBody = Infer<typeof DeploymentBody>
 export const DeploymentBody = some({
   ...OBJECTS,
@@ -167,6 +169,7 @@ export const DeploymentBody = some({
   Registries: about(list(LoginJson), ECHOED),
   Files,
   Prune: flag,
+  KeepGuards,
   LeaveVolumes,
   NoRollback: about(flag, 'keeps the managers from rolling the deployment back if it fails'),
   Atomic: about(flag, 'makes the managers undo every failure, and remove a new stack that fails'),
@@ -341,8 +344,9 @@ export const STACKS = {
       expected,
       automatic: about(
         flag,
-        "keeps new logins and a database's new image, as the managers' rollback does",
+        "opens nothing and keeps a database's new image, as the managers' rollback does",
       ),
+      keepguards: KeepGuards,
     }),
   },
   'POST /stacks/:name/rollback/plan': {

@@ -4,7 +4,7 @@
  * service. `openings.ts` compares the entrances before and after a change.
  */
 import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
-import type { PortConfig } from '../../proto/gen/types.ts'
+import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
 import { ANY_HOST, compareRoutes, getRouteKey, getWildcard, matchesPath } from './route.ts'
 
 /** What a service offers to clients outside of the swarm. */
@@ -15,6 +15,8 @@ export type Site = {
   readonly isOnHostNetwork: boolean
 }
 
+export type Limit = Pick<PortConfig, 'address' | 'interface' | 'isPrivate'>
+
 export type Entrance = {
   readonly kind: 'route' | 'port' | 'network'
   readonly service: string
@@ -22,8 +24,8 @@ export type Entrance = {
   readonly name: string
   /** The paths, the container's port and the guards. The other kinds have all paths and no guard. */
   readonly route: Route
-  /** The address or interface to which a published port is limited, or ''. */
-  readonly limit: string
+  /** What limits the clients of a published port. */
+  readonly limit: Limit
 }
 
 /** An entrance, and a path that a client asks it for. */
@@ -35,7 +37,12 @@ export const OTHER = '*'
 /** Returns all entrances of a service that can carry a request. */
 export function listEntrances(site: Site): readonly Entrance[] {
   const { service, routes, ports, isOnHostNetwork } = site
-  const newEntrance = (kind: Entrance['kind'], name: string, route: Route, limit = '') => ({
+  const newEntrance = (
+    kind: Entrance['kind'],
+    name: string,
+    route: Route,
+    limit: Limit = emptyPortConfig,
+  ) => ({
     kind,
     service,
     name,
@@ -47,12 +54,7 @@ export function listEntrances(site: Site): readonly Entrance[] {
     ...ports
       .filter(({ protocol, targetPort }) => protocol === 'tcp' && targetPort > 0)
       .map((port) =>
-        newEntrance(
-          'port',
-          nameOfPort(port),
-          { ...emptyRoute, port: port.targetPort },
-          limitOf(port),
-        ),
+        newEntrance('port', nameOfPort(port), { ...emptyRoute, port: port.targetPort }, port),
       ),
     ...(isOnHostNetwork ? [newEntrance('network', "the host's network", emptyRoute)] : []),
   ]
@@ -63,8 +65,12 @@ export function nameOfPort({ publishedPort, targetPort, protocol }: PortConfig):
   return `published port ${publishedPort === 0 ? '' : `${publishedPort}:`}${targetPort}${suffix}`
 }
 
-/** Returns the address or interface to which a port is limited, or ''. */
-export function limitOf({ address, interface: device }: PortConfig): string {
+/** Returns whether each client of the first port could also use the second one. */
+export function isWithinLimit(inner: Limit, outer: Limit): boolean {
+  return ['', placeOf(inner)].includes(placeOf(outer)) && (inner.isPrivate || !outer.isPrivate)
+}
+
+function placeOf({ address, interface: device }: Limit): string {
   return device || (['0.0.0.0', '::'].includes(address) ? '' : address)
 }
 
@@ -72,7 +78,9 @@ export function limitOf({ address, interface: device }: PortConfig): string {
 export class EntranceMap {
   readonly entrances: readonly Entrance[]
   readonly #byHost: ReadonlyMap<string, readonly Entrance[]>
-  readonly #tried = new Map<string, readonly Entrance[]>()
+  /** The routes by their host and path, and the lengths of all paths, longest first. */
+  readonly #byPlace: ReadonlyMap<string, readonly Entrance[]>
+  readonly #lengths: readonly number[]
   readonly #spend: (steps: number) => void
 
   constructor(entrances: readonly Entrance[], spend: (steps: number) => void = () => {}) {
@@ -82,22 +90,28 @@ export class EntranceMap {
       .filter(({ kind }) => kind === 'route')
       .sort((left, right) => compareRoutes(left.route, right.route))
     this.#byHost = Map.groupBy(routes, ({ route }) => route.host)
+    this.#byPlace = Map.groupBy(routes, ({ route }) => route.host + route.path)
+    this.#lengths = [...new Set(routes.map(({ route }) => route.path.length))].sort((a, b) => b - a)
   }
 
   /** Returns the routes that can get requests for a host, in the order in which routers try them. */
   listRoutes(host: string): readonly Entrance[] {
-    const routes = this.#tried.getOrInsertComputed(host, () =>
-      [...new Set([host, getWildcard(host), ANY_HOST])].flatMap(
-        (each) => this.#byHost.get(each) ?? [],
-      ),
-    )
+    const routes = listHosts(host).flatMap((each) => this.#byHost.get(each) ?? [])
     this.#spend(1 + routes.length)
     return routes
   }
 
   /** Returns the route that gets a request. */
   find(host: string, path: string): Entrance | undefined {
-    return this.listRoutes(host).find(({ route }) => matchesPath(route, path))
+    for (const each of listHosts(host).filter((name) => this.#byHost.has(name))) {
+      this.#spend(this.#lengths.length)
+      for (const length of this.#lengths) {
+        const routes = this.#byPlace.get(each + path.slice(0, length))
+        const found = routes?.find(({ route }) => matchesPath(route, path))
+        if (found !== undefined) return found
+      }
+    }
+    return undefined
   }
 
   /** Returns the ways in which a task can be asked for this path. */
@@ -107,6 +121,7 @@ export class EntranceMap {
       this.#spend((1 + route.stripPrefixes.length) ** 2)
       if (kind !== 'route') return { entrance, requested: path }
       if (route.redirect !== undefined) return []
+      if (route.stripPrefixes.length === 0 && !matchesPath(route, path)) return []
       const prefixed = route.stripPrefixes.flatMap((each) => [each + path.slice(1), each + path])
       return [...new Set([path, ...prefixed])]
         .filter((each) => matchesPath(route, each) && !each.includes('//'))
@@ -135,6 +150,10 @@ export function listSamples(borders: readonly string[]): readonly string[] {
     .flatMap((path) => [path, `${path}/`, `${path}/${OTHER}`, `${path}${OTHER}`])
     .filter((path) => path.startsWith('/') && !path.includes('//'))
   return [...new Set(samples)].sort((left, right) => left.length - right.length)
+}
+
+function listHosts(host: string): readonly string[] {
+  return [...new Set([host, getWildcard(host), ANY_HOST])]
 }
 
 function rewrite({ stripPrefixes }: Route, path: string): string {

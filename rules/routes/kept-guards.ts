@@ -6,12 +6,10 @@ import { formatFields } from '../../lib/docker/csv.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import { OTHER } from './entrances.ts'
 import type { Guard } from './guards.ts'
-import type { Opening } from './openings.ts'
+import type { Wider } from './openings.ts'
 import { getRouteName, parseRouteFields } from './parse-route.ts'
 import { getRouteKey } from './route.ts'
 import { findMiddleware, hasOption, type Middlewares } from './route-options.ts'
-
-type Wider = Extract<Opening, { kind: 'wider' }>
 
 /** The routes of one service as users write them, by their names. */
 export type RouteTexts = ReadonlyMap<string, string>
@@ -56,6 +54,12 @@ export function withKeptGuards(
     return expand(option).filter((each) => !GUARDS.some((guard) => setsGuard([each], guard)))
   })
   return new Map(texts).set(key, formatFields([target, ...kept, ...taken]))
+}
+
+/** Gives a route without a container's port this one, unless it is 0. */
+export function withPort(text: string, port: number): string {
+  const [target = '', ...options] = parseRouteFields(text)
+  return port === 0 ? text : formatFields([`${target}:${port}`, ...options])
 }
 
 function setsGuard(options: readonly string[], guard: Guard): boolean {

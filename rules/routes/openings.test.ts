@@ -70,6 +70,14 @@ test.each([
   expect(describeAll([site(before)], [site(after)])).toBe('')
 })
 
+test('a private port opens when it becomes public, but not when it ends', () => {
+  const open = site(['5432:5432'])
+  const closed = { ...open, ports: open.ports.map((port) => ({ ...port, isPrivate: true })) }
+
+  expect(describeAll([closed], [open])).toContain('port 5432:5432 of web is no longer private')
+  expect(describeAll([closed], [site([])]) + describeAll([open], [closed])).toBe('')
+})
+
 test('a guard follows its route to another service, but does not hold for a neighbour', () => {
   const web = site([`s.test:80,${ANN}`])
 

@@ -12,6 +12,7 @@ import type { Route } from '../../proto/gen/routes.ts'
 import {
   type Entrance,
   EntranceMap,
+  isWithinLimit,
   listEntrances,
   listSamples,
   type Site,
@@ -19,26 +20,52 @@ import {
 } from './entrances.ts'
 import { formatLoosened, hasGuard, type Loosened, listGuards, listLoosened } from './guards.ts'
 
+/** `is` lets clients in whom `was` kept out. */
+export type Wider = {
+  readonly kind: 'wider'
+  readonly was: Entrance
+  readonly is: Entrance
+  /** The shortest request that opens. */
+  readonly host: string
+  readonly path: string
+  /** Whether `was` got this very request. Otherwise `is` is another way to the same page. */
+  readonly isOfRequest: boolean
+  readonly loosened: readonly Loosened[]
+}
+
 export type Opening =
-  /** `is` lets clients in whom `was` kept out. `host` and `path` are the shortest such request. */
-  | {
-      readonly kind: 'wider'
-      readonly was: Entrance
-      readonly is: Entrance
-      readonly host: string
-      readonly path: string
-      readonly loosened: readonly Loosened[]
-    }
+  | Wider
   /** A service stays, but no guard is left for a path. The next change could open that unnoticed. */
   | { readonly kind: 'ended'; readonly was: Entrance }
   /** The routes of the service are too many to compare. */
   | { readonly kind: 'unknown'; readonly was: Entrance }
 
 /** A leader compares on its main thread. */
-const STEPS_MAX = 1_000_000
+const STEPS_MAX = 500_000
 
 /** Returns what a change opens. A service that only `before` has is removed. */
 export function listOpenings(before: readonly Site[], after: readonly Site[]): readonly Opening[] {
+  const later = new Map(after.map((site) => [site.service, site]))
+  const ofPorts = before.flatMap((site) => listPublicPorts(site, later.get(site.service)))
+  return [...listPastGuards(before, after), ...ofPorts]
+}
+
+/** Finds the private ports of databases that become public. */
+function listPublicPorts(before: Site, after: Site | undefined): readonly Wider[] {
+  if (after === undefined || !before.ports.some(({ isPrivate }) => isPrivate)) return []
+  const listPorts = (site: Site) => listEntrances(site).filter(({ kind }) => kind === 'port')
+  const old = Map.groupBy(listPorts(before), ({ route }) => route.port)
+  const loosened = [{ guard: 'allow', how: 'is no longer private' }] as const
+  return listPorts(after).flatMap((is): readonly Wider[] => {
+    const peers = old.get(is.route.port) ?? []
+    const was = peers.find(({ limit }) => limit.isPrivate)
+    if (!was || is.limit.isPrivate || peers.some(({ limit }) => isWithinLimit(is.limit, limit)))
+      return []
+    return [{ kind: 'wider', was, is, host: '', path: '/', isOfRequest: true, loosened }]
+  })
+}
+
+function listPastGuards(before: readonly Site[], after: readonly Site[]): readonly Opening[] {
   const later = new Map(after.map((site) => [site.service, site]))
   const guarded = before.filter(
     (site) => site.routes.some(hasGuard) && !isEqual(site, later.get(site.service)),
@@ -70,15 +97,13 @@ export function describeOpening(opening: Opening): string {
   if (opening.kind === 'unknown')
     return `${was.service} has too many routes and options to tell whether its guards still hold`
   const { is, loosened } = opening
-  if (is.name === was.name && is.route.port === was.route.port && isSameStrip(was, is))
+  if (was.kind === 'port')
+    return `${is.name} of ${is.service} ${formatLoosened(loosened)}, and lets more clients in`
+  if (is.name === was.name && opening.isOfRequest)
     return `${is.name} ${formatLoosened(loosened)}, and lets more clients in`
-  const verb = is.route.port === was.route.port ? 'opens' : 'may open'
+  const verb = opening.isOfRequest || is.route.port === was.route.port ? 'opens' : 'may open'
   const lost = loosened.map(({ guard }) => guard).join(' and ')
   return `${is.name} of ${is.service} ${verb} what ${was.name} protects with ${lost}, and lets more clients in`
-}
-
-function isSameStrip(was: Entrance, is: Entrance): boolean {
-  return isEqual(was.route.stripPrefixes, is.route.stripPrefixes)
 }
 
 class TooMuchWork extends Error {}
@@ -114,7 +139,7 @@ class Comparison {
       for (const path of listSamples(routes.map(({ route }) => route.path))) {
         const [was, is] = [old.find(host, path), next.find(host, path)]
         if (was && is && !was.route.redirect && !is.route.redirect && isHeir(was, is))
-          this.#note(was, is, host, path)
+          this.#note({ was, is, host, path, isOfRequest: true })
       }
     }
   }
@@ -141,7 +166,7 @@ class Comparison {
     const all = ways.map(({ entrance }) => entrance)
     const atPort = all.filter(({ route }) => route.port === is.route.port)
     const admitsAll = (was: Entrance): boolean =>
-      ['', is.limit].includes(was.limit) && this.#listLoosened(was.route, is.route).length === 0
+      isWithinLimit(is.limit, was.limit) && this.#listLoosened(was.route, is.route).length === 0
     // An entrance may follow its program to another port.
     const peers =
       atPort.length > 0 ? atPort : all.filter((was) => hasGuard(was.route) || was.name === is.name)
@@ -149,20 +174,15 @@ class Comparison {
     const was = [...atPort, ...all].find(
       ({ route }) => this.#listLoosened(route, is.route).length > 0,
     )
-    if (was !== undefined) this.#note(was, is, is.route.host, requested)
+    if (was !== undefined)
+      this.#note({ was, is, host: is.route.host, path: requested, isOfRequest: false })
   }
 
-  #note(was: Entrance, is: Entrance, host: string, path: string): void {
+  #note(found: Omit<Wider, 'kind' | 'loosened'>): void {
+    const { was, is } = found
     const loosened = this.#listLoosened(was.route, is.route)
     if (loosened.length > 0)
-      this.#found.getOrInsert(`${idOf(was)} ${idOf(is)}`, {
-        kind: 'wider',
-        was,
-        is,
-        host,
-        path,
-        loosened,
-      })
+      this.#found.getOrInsert(`${idOf(was)} ${idOf(is)}`, { ...found, kind: 'wider', loosened })
   }
 
   #listLoosened(was: Route, is: Route): readonly Loosened[] {

@@ -65,16 +65,6 @@ export function countHeaderBytes({ requestHeaders, responseHeaders, logins }: Ro
   return Math.max(count(requestHeaders) + ofLogins, count(responseHeaders))
 }
 
-/** Returns the options that keep clients out of the first route, and that the second one lacks. */
-export function listLostGuards(was: Route, is: Route): readonly string[] {
-  return Object.entries({
-    user: was.users.size > 0 && is.users.size === 0,
-    login: was.logins.length > 0 && is.logins.length === 0,
-    allow: was.allowed.length > 0 && is.allowed.length === 0,
-    deny: was.denied.length > 0 && is.denied.length === 0,
-  }).flatMap(([option, isLost]) => (isLost ? option : []))
-}
-
 export function isWildcard(host: string): boolean {
   return host.startsWith('*.')
 }

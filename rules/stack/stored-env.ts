@@ -6,7 +6,7 @@ import { escapeTemplates } from './env-templates.ts'
 /** The variables of this env file also fill in `${NAME}`. */
 export const DEFAULT_ENV_FILE = '.env'
 /** Shorter values, such as `true` and `80`, occur in too many texts to be hidden. */
-const HIDDEN_LENGTH_MIN = 6
+export const HIDDEN_LENGTH_MIN = 6
 
 type Variable = { readonly file: string; readonly name: string; readonly value: string }
 

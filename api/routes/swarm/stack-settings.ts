@@ -27,12 +27,7 @@ import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
 import { describeAccess } from '../../stacks/preview-data.ts'
-import {
-  describeKeeping,
-  describeStaying,
-  findPreviewJson,
-  listKeepingWarnings,
-} from '../../stacks/preview-notes.ts'
+import { describeKeeping, describeStaying, findPreviewJson } from '../../stacks/preview-notes.ts'
 import { describeEnvEffect, listRouteNotes } from '../../stacks/settings-notes.ts'
 import { readRouteEdit } from '../../stacks/stack-deployment.ts'
 import { changeToJson } from '../../stacks/stack-plan.ts'
@@ -74,11 +69,11 @@ export const stackSettingsRoutes: readonly Route[] = [
   }),
   serve('DELETE /stacks/:name/expiry', async (api, _ask, { name }) => {
     const view = await api.backend.read('linearizable')
-    await write(api, name, { kind: 'keep', keep: {} })
+    const { warnings } = await write(api, name, { kind: 'keep', keep: {} })
     return {
       Name: name,
       Notes: describeKeeping(view, name),
-      Warnings: listKeepingWarnings(view, name),
+      Warnings: warnings,
     }
   }),
   serve('POST /stacks/:name/password', async (api, _ask, { name }) => {

@@ -158,5 +158,6 @@ export const stackRoutes: readonly Route[] = [
 
 function toRollback(input: Input<'POST /stacks/:name/rollback'>): StackRollback {
   const { name, revision = 0, expected, automatic: isAutomatic = false } = input
-  return { ...emptyStackRollback, name, revision, expectedRevision: expected, isAutomatic }
+  const request = { ...emptyStackRollback, name, revision, expectedRevision: expected }
+  return { ...request, isAutomatic, keepsGuards: input.keepguards ?? false }
 }

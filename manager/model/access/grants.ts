@@ -35,7 +35,7 @@ import {
 
 const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
-  ...['remote-volumes', 'log-server', 'oom-protection'],
+  ...['remote-volumes', 'log-server', 'oom-protection', 'open'],
   ...REACHABLE,
 ]
 /**

@@ -1,4 +1,4 @@
-/** Says what an automatic rollback restores, and what it leaves as it is for data and logins. */
+/** Says what an automatic rollback restores, and what it leaves as it is for data and guards. */
 
 import { isEqual } from '../../../lib/equal.ts'
 import type { Service, Stack } from '../../../proto/gen/objects.ts'
@@ -13,7 +13,7 @@ import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { listMissingReferences } from '../references.ts'
 import { findRouteObstacle } from '../routes/claims.ts'
-import { keepLogins, keepServiceLogins } from '../routes/kept-logins.ts'
+import { keepServiceGuards, keepStackGuards } from '../routes/kept-guards.ts'
 import { findStackName, listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { listWrittenMounts, rollBack } from '../update-status.ts'
@@ -26,6 +26,8 @@ import { getFormerSpec, isRestorable } from './former-specs.ts'
 import { isOneTime, runsAgain } from './one-time.ts'
 import { isOwnFailure, type Moment } from './result.ts'
 import { MANAGERS, withRevision } from './service-history.ts'
+
+const KEPT_NAMED_MAX = 8
 
 export type Undo = {
   /** The state in which to roll back. Its target revision has the specs to restore. */
@@ -58,9 +60,8 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
   const hasChangedData =
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
-  const guarded = planKeptLogins(after, name, number)
   const notes = [
-    ...guarded.notes,
+    ...limitNotes(keepStackGuards(view, name, specs).notes),
     ...[...swaps].map(
       ([{ spec }, { text }]) => `service ${nameOfSpec(spec)} keeps its version, or else ${text}`,
     ),
@@ -71,7 +72,7 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
     ),
     ...(hasChangedData ? describeWayBack(view, name, number) : []),
   ]
-  return { view: guarded.view, notes }
+  return { view: after, notes }
 }
 
 function describeWayBack(view: View, name: string, number: number): readonly string[] {
@@ -101,16 +102,31 @@ export function undoUpdate(
   service: Service,
   cause: string,
 ): Service | string {
-  const obstacle = findRollbackBlocker(view, service)
-  if (obstacle !== undefined) return `the previous spec ${obstacle}`
-  const older = keepServiceLogins(view, service.spec, service.previousSpec)
+  const { spec: older, notes } = keepServiceGuards(view, service.spec, service.previousSpec)
+  const obstacle = findRollbackBlocker(view, { ...service, previousSpec: older })
+  if (obstacle !== undefined)
+    return `the previous spec ${[obstacle, ...limitNotes(notes)].join('; ')}`
   const previousSpec = older && withKeptFence(view, service, older)
+  const message = [`update rolled back ${cause}`, ...limitNotes(notes)].join('; ')
   const rolledBack = rollBack(
-    { ...service, previousSpec },
-    { now, wallMs, ...newMessage(`update rolled back ${cause}`, ['rolled-back']) },
+    { ...withNotes(service, notes), previousSpec },
+    { now, wallMs, ...newMessage(message, ['rolled-back']) },
   )
   if (rolledBack === undefined) return 'there is no previous spec to roll back to'
   return withRevision({ view, now, wallMs, author: MANAGERS }, rolledBack, 'failed')
+}
+
+/** Returns the service with a verdict that says what its rollback has kept. */
+export function withNotes(service: Service, kept: readonly string[]): Service {
+  const { verification } = service
+  if (verification === undefined || kept.length === 0) return service
+  const notes = [...limitNotes(kept), ...verification.notes]
+  return { ...service, verification: { ...verification, notes } }
+}
+
+export function limitNotes(notes: readonly string[]): readonly string[] {
+  const more = notes.length - KEPT_NAMED_MAX
+  return more > 0 ? [...notes.slice(0, KEPT_NAMED_MAX), `${more} more stay as they are`] : notes
 }
 
 /**
@@ -166,16 +182,6 @@ export function listWaysForward(view: View, service: Service): readonly string[]
   return [
     `service ${name} may refuse the data that ${image} has written: to go forward to that image, run: tsswarm service rollback --revision ${entry.number} ${name}`,
   ]
-}
-
-/** Gives the routes of a revision the logins that the stack's services have gained since. */
-function planKeptLogins(view: View, name: string, number: number): Undo {
-  const target = listRevisions(view, name).find(({ revision }) => revision === number)
-  if (target === undefined) return { view, notes: [] }
-  const failed = listStackServices(view, name).map(({ spec }) => spec)
-  const { specs, notes } = keepLogins(view, failed, target.services)
-  if (notes.length === 0) return { view, notes }
-  return { view: withServices(view, target, specs), notes }
 }
 
 function withServices(view: View, target: Stack, services: readonly ServiceSpec[]): View {

@@ -123,7 +123,7 @@ describe('a token with a scope', () => {
   test('needs a middleware or a grant for the service of another stack', async () => {
     await setRouting({ Middlewares: { staff: 'login=auth_proxy:80/' } })
     const shop = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
-    const Grants = ['service=auth_proxy']
+    const Grants = ['service=auth_proxy', 'open']
     const granted = await world.asNew({ Role: 'deploy', Stacks: ['shop'], Grants })
 
     expect(await remember(shop, 'b.test:80,login=auth_proxy:9090/')).toContain(Grants[0])
@@ -139,7 +139,7 @@ describe('a token with a scope', () => {
 
   test("can keep a middleware's login in a rollback, and learns no name of another stack", async () => {
     await setRouting({ Middlewares: { staff: 'login=auth_proxy:80/' } })
-    const shop = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
+    const shop = await world.asNew({ Role: 'deploy', Stacks: ['shop'], Grants: ['open'] })
     await use(shop, 'compress')
     await use(shop, 'use=staff')
 

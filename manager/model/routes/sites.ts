@@ -2,7 +2,8 @@
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
-import type { Site } from '../../../rules/routes/entrances.ts'
+import { listEntrances, type Site } from '../../../rules/routes/entrances.ts'
+import { hasGuard, listGuards } from '../../../rules/routes/guards.ts'
 import { describeOpening, listOpenings, type Opening } from '../../../rules/routes/openings.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK } from '../networks.ts'
@@ -27,6 +28,16 @@ export function toServedSite(view: View, service: Service): Site {
   return { ...site, routes: site.routes.map((route) => toServedRoute(view, service, route)) }
 }
 
+/** Names each route of the service with its guards, such as `shop.example.com/admin (login)`. */
+export function describeRoutes(view: View, service: Service): readonly string[] {
+  return listEntrances(toServedSite(view, service))
+    .filter(({ kind }) => kind === 'route')
+    .map(({ route }) => {
+      const guards = listGuards(route).map((guard) => (guard === 'user' ? 'password' : guard))
+      return `${route.host}${route.path}${hasGuard(route) ? ` (${guards.join(', ')})` : ''}`
+    })
+}
+
 /** Returns what opens between two states, among the services with these IDs. */
 export function listServiceOpenings(
   before: View,
@@ -40,7 +51,22 @@ export function listServiceOpenings(
 }
 
 export function describeOpenings(openings: readonly Opening[]): readonly string[] {
-  const texts = [...new Set(openings.map(describeOpening))]
+  return limit(openings.map(describeOpening))
+}
+
+/** Describes the openings for a user who has made them. */
+export function warnOfOpenings(openings: readonly Opening[]): readonly string[] {
+  const advise = (opening: Opening): string =>
+    opening.kind === 'wider' &&
+    opening.is.name === opening.was.name &&
+    opening.loosened.some(({ how }) => how === undefined)
+      ? ': each version of a route has only its own options, so add that to the route again if it should stay'
+      : ''
+  return limit(openings.map((opening) => describeOpening(opening) + advise(opening)))
+}
+
+function limit(all: readonly string[]): readonly string[] {
+  const texts = [...new Set(all)]
   const more = texts.length - NAMED_MAX
   return [...texts.slice(0, NAMED_MAX), ...(more > 0 ? [`${more} more guards get weaker`] : [])]
 }

@@ -25,6 +25,7 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { findPlaceKey, isTraefikLabel } from '../claims/uses.ts'
+import { inheritGuards } from '../routes/kept-guards.ts'
 import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
@@ -58,7 +59,8 @@ export function toPreviewRequest(
     configs: request.configs.map((spec) => isolation.rename('config', spec)),
     services: request.services.map((spec) => isolation.toService(spec)),
   }
-  return { request: isolated, notes: [...isolation.notes] }
+  const { routeEdit, notes } = inheritGuards(view, request)
+  return { request: { ...isolated, routeEdit }, notes: [...isolation.notes, ...notes] }
 }
 
 function getsPassword(view: View, { name, data, isPublic }: StackDeploy): boolean {

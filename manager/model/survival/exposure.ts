@@ -10,8 +10,8 @@ import { endsTls, isAnyNode, needsExposedPort } from '../../../rules/routes/rout
 import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
-import { listLogins } from '../routes/logins.ts'
 import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { describeRoutes } from '../routes/sites.ts'
 import { formatNames } from '../routes/status.ts'
 import {
   DATABASE_PORTS,
@@ -40,9 +40,7 @@ export function judgeExposure(survey: Survey, subject: Subject): readonly Findin
 }
 
 function judgeRoutes({ view, nodes, routers }: Survey, service: Service): readonly Finding[] {
-  const open = listRoutes(view, service.spec).map((route) => ({
-    open: `${route.host}${route.path}${listLogins(view, service, route).length > 0 ? ' (login)' : ''}`,
-  }))
+  const open = describeRoutes(view, service).map((text) => ({ open: text }))
   if (open.length === 0 || nodes.length < 2) return open
   const { floatingAddress, trustedProxies, nodeLabel } = getRoutingSpec(view)
   if (routers.length < 2) {

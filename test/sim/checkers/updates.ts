@@ -5,8 +5,8 @@
  *   update.
  * - U3: an update waits for `--update-delay` after each replica that it replaces.
  * - U4: the update's status makes only allowed transitions. The managers roll back only a
- *   change that has failed, unless its failure action keeps it. They restore exactly an earlier spec.
- *   A failed rollback is paused, never rolled back.
+ *   change that has failed, unless its failure action keeps it. They restore exactly an earlier spec,
+ *   except that a port which the failed change has closed stays closed. A failed rollback is paused, never rolled back.
  * - U5: a spec that worked becomes the target of a rollback, and one that failed does not. The
  *   history keeps each replaced spec unchanged.
  */
@@ -105,7 +105,8 @@ function* checkStatus(view: View, before: Service, after: Service): Iterable<str
   }
   if (before.spec?.update?.failureAction !== 'rollback')
     yield `U4: the update of service ${id} was rolled back without a request`
-  if (!isSpecKept(view, before.previousSpec, after.spec) || after.previousSpec !== undefined)
+  const wanted = before.previousSpec && withClosedPorts(before.previousSpec, before, after)
+  if (!isSpecKept(view, wanted, after.spec) || after.previousSpec !== undefined)
     yield `U4: service ${id} was rolled back, but not to the previous spec`
 }
 
@@ -134,11 +135,36 @@ function* checkRestored(view: View, before: Service, after: Service): Iterable<s
     )
     const restored = { ...after.spec, task: got }
     return [former.mode, spec?.mode].some((mode) =>
-      isSpecKept(view, { ...former, task, mode }, restored),
+      isSpecKept(view, withClosedPorts({ ...former, task, mode }, before, after), restored),
     )
   }
   if (!isRestored(previousSpec, false) && !history.some((entry) => isRestored(entry.spec, true)))
     yield `U4: service ${id} was rolled back, but not to an earlier spec`
+}
+
+/**
+ * If the failed spec lacks a port of the former one, the rollback may mix the ports of both. It must
+ * then publish no number that was closed, unless a port in host mode has only changed its number.
+ */
+function withClosedPorts(former: ServiceSpec, before: Service, after: Service): ServiceSpec {
+  const [old = [], failed = [], given = []] = [former, before.spec, after.spec].map(
+    (spec) => spec?.endpoint?.ports ?? [],
+  )
+  const isIn = (ports: typeof old, port: (typeof old)[number]): boolean =>
+    ports.some((each) => isEqual(each, port))
+  const wasOpen = ({ publishedPort, targetPort }: (typeof old)[number]): boolean =>
+    failed.some(
+      (each) =>
+        each.publishedPort === publishedPort ||
+        (each.publishMode === 'host' && each.targetPort === targetPort),
+    )
+  if (old.every((port) => isIn(failed, port))) return former
+  const isRight =
+    given.every((port) => isIn(failed, port) || (isIn(old, port) && wasOpen(port))) &&
+    old.every((port) => !isIn(failed, port) || isIn(given, port))
+  return isRight
+    ? { ...former, endpoint: after.spec?.endpoint }
+    : { ...former, endpoint: before.spec?.endpoint }
 }
 
 /** Whether the spec names no failure action, or asks for a rollback. */
