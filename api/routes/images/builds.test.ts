@@ -53,6 +53,19 @@ test('the output contains the steps, the ID and the names', async () => {
   ])
 })
 
+test('a build for a stack gets the label of its owner, whatever its own labels say', async () => {
+  const owners: unknown[] = []
+  const run: TestBackend['build'] = async ({ labels }) => {
+    owners.push(labels.get('tsswarm.built-for'))
+    return ID
+  }
+
+  await build(`stack=shop&labels=${encodeURIComponent('{"tsswarm.built-for":"blog"}')}`, run)
+  await build('t=web', run)
+
+  expect(owners).toEqual(['shop', undefined])
+})
+
 test('a quiet build only prints the ID, or the output of a failure', async () => {
   const run: TestBackend['build'] = async (_, report) => {
     await report({ kind: 'text', text: 'a' })
