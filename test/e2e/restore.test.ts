@@ -164,6 +164,7 @@ test('Restore it on a new host', async ({ task }) => {
 
   expect(output).toMatch(/^shop_db +starts when its data is back$/m)
   expect(output).toMatch(/^notes +waits for the data of volume notes$/m)
+  expect(output).toMatch(/^ci +is paused, and has the role view$/m)
   expect(output).toContain('Volume shop_data was restored on h4')
 })
 
@@ -206,6 +207,8 @@ test('Finish', async ({ task }) => {
     .poll(() => run(4, 'backup', 'status'), SLOW)
     .toMatch(/^Last backup: .* by h4, .*\nNext backup: .* 04:00 UTC$/m)
   expect(output).toMatch(/h3 +Ready.*\n.*h4 +Ready +Active +Leader/)
+  expect(output).toMatch(/^ci$/m)
+  expect(await run(4, 'token', 'ls')).not.toContain('paused')
   expect(guide.unread.join()).not.toContain('```')
 })
 
