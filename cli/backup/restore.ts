@@ -20,7 +20,7 @@ import { describeBytes, describeStep, describeSuccess } from '../volume/phrases.
 import { readPassword } from './password.ts'
 import { OLD_KEYS } from './paused-tokens.ts'
 import { printReport, upload } from './report.ts'
-import { judgeRestoredData } from './restored-data.ts'
+import { isUnsettled, judgeRestoredData } from './restored-data.ts'
 
 const POLL_INTERVAL_MS = 250
 /** A volume that has a reason to wait for this long needs the user. */
@@ -70,6 +70,7 @@ export async function restoreSwarm(
   await untilInterrupted(world, (signal) =>
     waitForVolumes(given, listNames(plan, 'Volumes', 'backup'), signal),
   )
+  await untilInterrupted(world, (signal) => waitForCopies(given, signal))
   const { notes, failures } = judgeRestoredData(await client.ask('GET /volumes', {}))
   for (const note of notes) world.warn(note)
   if (failures.length > 0)
@@ -106,10 +107,7 @@ async function waitForVolumes(
   const sinceMs = world.nowMs()
   const failures: string[] = []
   for (const open = new Set(names); open.size > 0; await world.sleep(POLL_INTERVAL_MS, signal)) {
-    const volumes = await client.ask('GET /volumes', {}).catch((error: unknown) => {
-      if (!isCode(error, 'unavailable')) throw error
-      return undefined
-    })
+    const volumes = await client.ask('GET /volumes', {}).catch(ignoreUnavailable)
     const lines = new Map<string, string>()
     const ends: string[] = []
     for (const name of volumes === undefined ? [] : open) {
@@ -140,6 +138,21 @@ async function waitForVolumes(
         ...failures,
       ].join('\n'),
     )
+}
+
+/** The copies that this host has kept can be judged only when the managers have chosen among them. */
+async function waitForCopies({ world, client }: Invocation, signal: AbortSignal): Promise<void> {
+  const untilMs = world.nowMs() + HINDERED_MS
+  while (world.nowMs() < untilMs) {
+    const volumes = await client.ask('GET /volumes', {}).catch(ignoreUnavailable)
+    if (volumes !== undefined && !volumes.some(isUnsettled)) return
+    await world.sleep(POLL_INTERVAL_MS, signal)
+  }
+}
+
+function ignoreUnavailable(error: unknown): undefined {
+  if (!isCode(error, 'unavailable')) throw error
+  return undefined
 }
 
 function findEnd(

@@ -18,6 +18,12 @@ function newVolume(Name: string, BackupFacts: BackupFactsJson) {
   return { Name, Labels: { [STACK_LABEL]: 'shop' }, Outcomes }
 }
 
+test('data that has survived with other code is a failure', () => {
+  const volume = { Name: 'db', Labels: {}, Outcomes: [], OtherCode: 'no task runs on it' }
+
+  expect(judgeRestoredData([volume])).toEqual({ notes: [], failures: ['no task runs on it'] })
+})
+
 test.each<[Partial<BackupFactsJson>, string | undefined, string | undefined]>([
   [{}, undefined, undefined],
   [{ Misfit: 'it is old' }, undefined, 'volume db may not fit its services, because it is old'],

@@ -1,4 +1,4 @@
-/** Judges the backups that a restore of the swarm has brought back: whether they fit the code, and each other. */
+/** Judges the volumes' data after a restore of the swarm: whether it fits the code, and the other data. */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import { FIT_LOSS_MS } from '../../rules/data/backup-sets.ts'
@@ -8,7 +8,16 @@ import { formatMinute } from '../volume/phrases.ts'
 export type Ending = { readonly notes: readonly string[]; readonly failures: readonly string[] }
 
 type Outcome = Pick<VolumeStatus['Outcomes'][number], 'Kind' | 'Cause' | 'Error' | 'BackupFacts'>
-type Volume = Pick<VolumeStatus, 'Name' | 'Labels'> & { readonly Outcomes: readonly Outcome[] }
+type Volume = Pick<VolumeStatus, 'Name' | 'Labels' | 'OtherCode'> & {
+  readonly Outcomes: readonly Outcome[]
+}
+
+/** Returns whether the managers are still choosing a copy that has survived, or putting it in place. */
+export function isUnsettled({ State, Users, Standbys }: VolumeStatus): boolean {
+  if (Users.length === 0) return false
+  if (State === 'home-down' || State === 'home-removed') return Standbys.length > 0
+  return ['searching', 'adopting', 'promoting', 'setting-up'].includes(State)
+}
 
 export function judgeRestoredData(volumes: readonly Volume[]): Ending {
   const restored = volumes.flatMap(({ Name, Labels, Outcomes }) => {
@@ -17,7 +26,7 @@ export function judgeRestoredData(volumes: readonly Volume[]): Ending {
     return facts ? { ...facts, name: Name, stack: Labels[STACK_LABEL] ?? '' } : []
   })
   const notes: string[] = []
-  const failures: string[] = []
+  const failures = volumes.flatMap(({ OtherCode }) => OtherCode ?? [])
   for (const { name, Misfit, NewerAt, CreatedAt } of restored) {
     if (Misfit)
       failures.push(

@@ -12,8 +12,10 @@ import { isEqual } from '../../lib/equal.ts'
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { listSet } from '../model/checkpoints/sets.ts'
 import { keepsOpenPorts } from '../model/cluster-version.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
+import { findStackName } from '../model/stacks.ts'
 import { listTaskVolumes } from '../model/volumes/homes.ts'
 import { listConcerned } from '../model/volumes/orders.ts'
 import { type Change, changedId } from '../store/change.ts'
@@ -163,6 +165,12 @@ export class SessionUpdates {
       } else if (change.table === 'volumes') {
         for (const each of [before, view])
           for (const nodeId of listConcerned(each.volumes.get(id))) touchOrders(nodeId, id)
+      } else if (change.table === 'services') {
+        // A home notes the code of its volume's stack.
+        const [old, next] = [before.services.get(id), view.services.get(id)]
+        const service = old?.specVersion === next?.specVersion ? undefined : (next ?? old)
+        const stack = service && findStackName(service)
+        for (const volume of stack ? listSet(view, stack) : []) touchOrders(volume.nodeId)
       } else if (change.table === 'clusters') isForAll = true
     }
     for (const nodeId of this.#shuttingDown) touchOrders(nodeId)

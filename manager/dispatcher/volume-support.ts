@@ -31,8 +31,8 @@ export function toStoredSupport(support: VolumeSupport): VolumeSupport {
   return { ...support, volumes, copies, isPartial, filling, lateSyncs, copySources }
 }
 
-function isPrintable({ name, volumeId, key }: NodeCopy): boolean {
-  return (name === '' || VOLUME_NAME.test(name)) && /^\P{Cc}{0,512}$/u.test(volumeId + key)
+function isPrintable({ name, volumeId, key, code }: NodeCopy): boolean {
+  return (name === '' || VOLUME_NAME.test(name)) && /^\P{Cc}{0,512}$/u.test(volumeId + key + code)
 }
 
 /** Live copies come first, because they decide which data is the newest. */

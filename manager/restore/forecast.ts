@@ -228,10 +228,6 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
   const surviving = stacksWith('stays', 'standby')
   const warnings = [
     about(
-      surviving,
-      'these stacks keep data that is newer than their services, so repeat any deployment since the backup',
-    ),
-    about(
       stacksWith('backup').filter((stack) => surviving.includes(stack)),
       'these stacks get backups beside data that has survived, so their volumes are not from one instant',
     ),

@@ -17,6 +17,7 @@ import {
   hasScheduledVolume,
   toRestoredSchedule,
 } from '../model/backup-schedule.ts'
+import { getVolumeCode } from '../model/backups/code.ts'
 import { toRestoredBranch } from '../model/following/branches.ts'
 import { withPause } from '../model/following/state.ts'
 import { listFollowed } from '../model/following/tag-status.ts'
@@ -70,7 +71,10 @@ export function listRestoreChanges(
     ),
     ...[...view.destinations.list()].map(toRestoredDestination),
     ...[...view.volumes.list()].map((volume) =>
-      changeVolume(volume, { host, old, wallMs, search }),
+      changeVolume(
+        { ...volume, restoredCode: getVolumeCode(view, volume) },
+        { host, old, wallMs, search },
+      ),
     ),
   ]
 }

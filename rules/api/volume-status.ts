@@ -230,6 +230,7 @@ export const VolumeStatus = object(
       'the request of the last import that succeeded',
     ),
     Differs: about(flag, 'whether the home and its mirror have differed, and a user must choose'),
+    OtherCode: about(text, 'why a restored stack must not use this data, and what to do'),
     Hindrance: about(text, 'why something that is due cannot begin'),
   },
 )

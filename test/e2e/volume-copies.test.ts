@@ -378,6 +378,7 @@ test('the description lists programs and named volumes, and says if the list is 
         sinceWallMs: 0,
         isSetBack: false,
         restoreEpoch: 0,
+        code: '',
         lackingBytes: 0,
       },
     ],
@@ -402,9 +403,9 @@ test('a standby lists the restore of the swarm under which it got its snapshot',
   const home = await new VolumeNode('a').create(true)
   const standby = new VolumeNode('b')
 
-  await standby.copy(home, { wantsSnapshots: true, restoreEpoch: 900 })
+  await standby.copy(home, { wantsSnapshots: true, restoreEpoch: 900, code: 'v2' })
   standby.reboot()
 
   const { copies } = await standby.data.describe()
-  expect(copies).toMatchObject([{ kind: 'standby', epoch: 1, restoreEpoch: 900 }])
+  expect(copies).toMatchObject([{ kind: 'standby', epoch: 1, restoreEpoch: 900, code: 'v2' }])
 })

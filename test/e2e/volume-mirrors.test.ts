@@ -7,7 +7,12 @@ import { readDigest } from '../../engine/volumes/backup/unchanged.ts'
 import { knock } from '../../engine/volumes/blocks/knock.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
-import { emptyBackupAccess, emptyMirrorLink, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
+import {
+  emptyBackupAccess,
+  emptyMirrorLink,
+  emptyMirrorOrder,
+  emptyVolumeClaim,
+} from '../../proto/gen/volumes.ts'
 import { listMirrorRange } from '../../rules/data/mirror.ts'
 import { newLocalPrograms } from '../local-programs.ts'
 import {
@@ -111,6 +116,18 @@ test('a promoted mirror has each synced write, and the old home acknowledges no 
   expect(b.sh('sha1sum *')).toBe(sums)
   expect(await listKinds(b)).toEqual(['live'])
   await expect.poll(() => a.users, SLOW).toEqual([])
+})
+
+test('a mirror notes the code of its home, and keeps it when it takes over', async () => {
+  const { a, b } = await newPair()
+  const listCodes = async () => (await b.data.describe()).copies.map(({ code }) => code)
+  const order = { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: a.home.link, code: 'v2' }
+
+  b.data.setHomes([], [order])
+  await expect.poll(listCodes, SLOW).toEqual(['v2'])
+  await takeOver(b, 'first')
+
+  expect(await listCodes()).toEqual(['v2'])
 })
 
 test("the home's key opens no second connection once the link is made", async () => {

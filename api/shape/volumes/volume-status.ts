@@ -6,6 +6,7 @@ import { isProduction } from '../../../manager/model/production.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
 import { isRemoved } from '../../../manager/model/volumes/copies.ts'
+import { describeOtherCode } from '../../../manager/model/volumes/doubt.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -76,6 +77,7 @@ export function describeVolume(
   const { volume, nodeIds } = known
   const { name, nodeId, usage, declared } = volume
   const imported = findImported(volume)
+  const otherCode = volume.users[0] && describeOtherCode(view, volume)
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
   const problems = problemsToJson(view, volume, wallMs)
   const formatUntil = (untilMs: number | undefined): string | undefined =>
@@ -140,6 +142,7 @@ export function describeVolume(
     })),
     Backups: backupsToJson(volume, wallMs),
     Differs: volume.difference && true,
+    OtherCode: otherCode && `${otherCode.message}: ${otherCode.advice}`,
     Hindrance: volume.hindrance || undefined,
     Problems: problems,
   }

@@ -29,10 +29,10 @@ import {
   type VolumeRecord,
   writeRecord,
 } from '../volume-record.ts'
-import { findMarker, writeMarker } from './marker.ts'
+import { findMarker, renewMarker, writeMarker } from './marker.ts'
 import { exists, type Pool, type Pools, type Subvolume } from './pools.ts'
 import { deleteSnapshots, deleteSubvolume, findSnapshotNamed, listSnapshots } from './snapshots.ts'
-import { chooseSnapshot } from './standby-snapshots.ts'
+import { chooseSnapshot, readCode } from './standby-snapshots.ts'
 
 export type CopiesOptions = {
   readonly host: Commands
@@ -121,7 +121,8 @@ export class Copies {
     // A received snapshot that is made writable would corrupt later sends, so it stays as it is.
     await runCommand(this.#options.host, ['btrfs', 'subvolume', 'snapshot', snapshot.path, path])
     const record = (await findShownRecord(snapshot.pool.folder)) ?? newBlankRecord()
-    await this.seal({ ...order, wantsSnapshots: true }, record)
+    const code = await readCode(snapshot.pool)
+    await this.seal({ ...order, wantsSnapshots: true, code }, record)
   }
 
   /** Makes the copy with the order's epoch from a mirror. Both have the same file until one is used. */
@@ -168,7 +169,7 @@ export class Copies {
         labels: order.sealedLabels,
         awaitsLabels: false,
       })
-    await writeMarker(folder, order)
+    await renewMarker(folder, order)
     if (folder !== to) await this.#moveTo(folder, to)
     await syncFolders(this.#options.directory)
   }

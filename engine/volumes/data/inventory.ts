@@ -19,7 +19,7 @@ import { findMarker } from './marker.ts'
 import { measureLackOf } from './old-copies.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 import { deleteSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
-import { chooseSnapshot, readRestoreEpoch } from './standby-snapshots.ts'
+import { chooseSnapshot, readCode, readRestoreEpoch } from './standby-snapshots.ts'
 
 export type InventoryOptions = CopiesOptions & { readonly copies: Copies }
 
@@ -158,11 +158,12 @@ export class Inventory {
     const blockFile = await this.#options.blocks.find(folder)
     if (blockFile !== undefined && !(await exists(blockFile.path))) return undefined
     const { volumeId = '', epoch = 0, isSetBack = false, restoreEpoch = 0 } = marker ?? {}
+    const marked = { ...emptyNodeCopy, epoch, code: marker?.code ?? '' }
     const place = { kind: 'folder', folder, subvolume, markedId: marker?.volumeId } as const
     if (kind === 'live')
       return {
         ...place,
-        copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch, isSetBack, restoreEpoch },
+        copy: { ...marked, kind, name: entry, volumeId, isSetBack, restoreEpoch },
       }
     const ordered = `${volumeId}.${epoch}`
     if (entry.endsWith(MIRROR)) {
@@ -170,11 +171,10 @@ export class Inventory {
       return {
         ...place,
         copy: {
-          ...emptyNodeCopy,
+          ...marked,
           kind: 'standby',
           name: marker.name,
           volumeId,
-          epoch,
           restoreEpoch,
           key: `${ordered}.standby`,
         },
@@ -182,11 +182,10 @@ export class Inventory {
     }
     const former = entry.slice(0, Math.max(0, entry.lastIndexOf(UNKNOWN)))
     const copy = {
-      ...emptyNodeCopy,
+      ...marked,
       kind,
       name: marker?.name || subvolume?.pool.name || (former === ordered ? '' : former),
       volumeId: entry === ordered ? volumeId : '',
-      epoch,
       key: entry,
       // The rename that set the copy aside was the last change to its folder.
       sinceWallMs: Math.floor(status.ctimeMs),
@@ -231,7 +230,8 @@ export class Inventory {
       const key = `${volumeId}.${epoch}.standby`
       const copy = { ...emptyNodeCopy, kind: 'standby', name, volumeId, epoch, key } as const
       const restoreEpoch = await readRestoreEpoch(snapshot)
-      standbys.push({ kind: 'snapshot', copy: { ...copy, restoreEpoch }, snapshot })
+      const code = await readCode(snapshot.pool)
+      standbys.push({ kind: 'snapshot', copy: { ...copy, restoreEpoch, code }, snapshot })
     }
     return standbys.sort((a, b) => (a.copy.key < b.copy.key ? -1 : 1))
   }

@@ -15,7 +15,7 @@ import type { LockedVolume, VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
 import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
-import { findMarker, type Marker, writeMarker } from './marker.ts'
+import { findMarker, type Marker, renewMarker, writeMarker } from './marker.ts'
 import { reserveCopy } from './old-copies.ts'
 import { exists, type Pools, type Subvolume } from './pools.ts'
 
@@ -111,14 +111,27 @@ export class LiveCopies {
     })
   }
 
-  /** Notes in the open copy that a restored swarm uses it. A full disk must not keep tasks away. */
-  async noteRestore({ id, name, epoch, restoreEpoch }: VolumeHome): Promise<void> {
-    if (restoreEpoch < epoch) return
+  /**
+   * Notes in the open copy which code uses it, and under which restore of the swarm. A full disk must
+   * not keep tasks away. Throws a retriable SwarmError if the copy belongs to other code.
+   */
+  async noteUse(home: VolumeHome): Promise<void> {
     const { store } = this.#options
-    await store.withLock(name, async ({ folder }) => {
+    await store.withLock(home.name, async ({ folder }) => {
       const marker = await findMarker(folder)
-      if (marker?.volumeId !== id || marker.restoreEpoch >= restoreEpoch) return
-      await writeMarker(folder, { ...marker, restoreEpoch }).catch(() => undefined)
+      if (marker?.volumeId !== home.id) return
+      const code = home.code || marker.code
+      // The managers may not have the node's list yet.
+      if (home.requiresCode && marker.code !== '' && marker.code !== code)
+        throw new SwarmError(
+          'unavailable',
+          `volume ${home.name} was last used by another version of its stack than the restored one: see 'tsswarm volume status ${home.name}'`,
+          { retriable: true },
+        )
+      const given = home.restoreEpoch < home.epoch ? 0 : home.restoreEpoch
+      const restoreEpoch = Math.max(marker.restoreEpoch, given)
+      if (restoreEpoch === marker.restoreEpoch && code === marker.code) return
+      await writeMarker(folder, { ...marker, restoreEpoch, code }).catch(() => undefined)
       void store.reportChange()
     })
   }
@@ -132,7 +145,7 @@ export class LiveCopies {
       if (!(await holds(folder, { id, name, epoch }))) await this.#provide(volume, order)
       await this.#requireFiles(volume, name)
       const subvolume = await pools.findSubvolume(folder)
-      await writeMarker(folder, order)
+      await renewMarker(folder, order)
       await syncFolders(dirname(folder), dirname(dirname(folder)))
       if (subvolume !== undefined) await inventory.dropForeignSnapshots(subvolume.pool, id)
       const blockFile = await this.#options.blocks.find(folder)

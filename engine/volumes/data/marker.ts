@@ -24,6 +24,8 @@ export type Marker = {
   readonly isSetBack: boolean
   /** See `NodeCopy.restoreEpoch`. */
   readonly restoreEpoch: number
+  /** See `NodeCopy.code`. */
+  readonly code: string
 }
 
 type Identity = Pick<Marker, 'volumeId' | 'name' | 'epoch' | 'jobId'>
@@ -40,6 +42,7 @@ const FIELDS: (keyof Marker)[] = [
   'sentWallMs',
   'isSetBack',
   'restoreEpoch',
+  'code',
 ]
 
 /** Returns undefined if the folder has no marker, or a damaged one. */
@@ -57,6 +60,7 @@ export async function findMarker(folder: string): Promise<Marker | undefined> {
     sentWallMs: integerAt(json, 'sentWallMs'),
     isSetBack: flagAt(json, 'isSetBack'),
     restoreEpoch: integerAt(json, 'restoreEpoch'),
+    code: textAt(json, 'code'),
   }
 }
 
@@ -69,6 +73,14 @@ export async function writeMarker(
   await writeFile(`${path}.new`, text, { flush: true })
   await rename(`${path}.new`, path)
   await syncFolders(folder)
+}
+
+/** Gives a copy another identity. Its data still belongs to the code that has used it. */
+export async function renewMarker(
+  folder: string,
+  marker: Identity & Pick<Marker, 'code'>,
+): Promise<void> {
+  await writeMarker(folder, { ...marker, code: (await findMarker(folder))?.code || marker.code })
 }
 
 export async function removeMarker(folder: string): Promise<void> {

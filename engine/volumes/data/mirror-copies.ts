@@ -4,6 +4,7 @@
  */
 import { stat } from 'node:fs/promises'
 import { defined } from '../../../lib/assert.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import {
@@ -76,6 +77,11 @@ export class MirrorCopies {
     const before = this.#orders
     this.#orders = orders
     this.scrubs.setOrders(orders)
+    for (const order of orders)
+      if (!before?.some(({ link, code }) => code === order.code && isEqual(link, order.link)))
+        this.#noteCode(order).catch((error: unknown) =>
+          this.#options.log.warn({ volume: order.name, error }, 'could not mark a mirror'),
+        )
     this.#heardMs = new Map(
       orders.map(({ homeAddr }) => [homeAddr, this.#heardMs.get(homeAddr) ?? performance.now()]),
     )
@@ -117,10 +123,10 @@ export class MirrorCopies {
     if (!isLast && access === undefined) throw refusal('the home sends more than was expected')
     const made = await this.promote(order, toRecord(offer))
     const file = await getFile()
-    const isEqual = isTwin && (await stat(file.path)).size === offer.capacityBytes
-    if (isEqual) await writeNote(file, 'twin', jobId)
+    const isSame = isTwin && (await stat(file.path)).size === offer.capacityBytes
+    if (isSame) await writeNote(file, 'twin', jobId)
     if (access === undefined) return made
-    const hasSwapped = isEqual && (await this.#linkBack(order, file, access))
+    const hasSwapped = isSame && (await this.#linkBack(order, file, access))
     download.say({})
     await download.readEnd()
     if (hasSwapped) await writeLinkId(file, jobId)
@@ -143,7 +149,9 @@ export class MirrorCopies {
       try {
         const file = await blocks.add(await copies.clear(folder), name, former.file)
         await writeRecord(folder, (await findShownRecord(former.folder)) ?? newBlankRecord())
-        await writeMarker(folder, { volumeId, name, epoch, restoreEpoch, jobId: former.linkId })
+        const code = (await findMarker(former.folder))?.code ?? ''
+        const jobId = former.linkId
+        await writeMarker(folder, { volumeId, name, epoch, restoreEpoch, code, jobId })
         return { file, access: await listenInSync(host, file, toPlace(mirrorHost, ports)) }
       } catch (error) {
         await copies.discard(folder)
@@ -175,7 +183,8 @@ export class MirrorCopies {
       await stopServer(host, file)
       await syncFolders(file.path)
       await this.scrubs.forget(order.name)
-      await copies.share(order, file, record ?? (await findShownRecord(folder)) ?? newBlankRecord())
+      const known = record ?? (await findShownRecord(folder)) ?? newBlankRecord()
+      await copies.share({ ...order, code: order.code || marker.code }, file, known)
       return { hasBlockFile: true }
     })
   }
@@ -197,6 +206,18 @@ export class MirrorCopies {
     clearInterval(this.#timer)
     this.#timer = undefined
     this.scrubs.setOrders([])
+  }
+
+  /** The mirror of a link gets the writes of each code that the home runs. */
+  #noteCode({ volumeId, name, link, code }: MirrorOrder): Promise<void> {
+    const { copies, store } = this.#options
+    const folder = copies.folderOf(volumeId, 'mirror')
+    return this.#lock.run(name, async () => {
+      const marker = await findMarker(folder)
+      if (!marker || marker.jobId !== link?.id || code === '' || code === marker.code) return
+      await writeMarker(folder, { ...marker, code })
+      void store.reportChange()
+    })
   }
 
   /** Connects the next home's file to the former home. Returns whether that has worked. */

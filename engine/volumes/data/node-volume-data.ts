@@ -92,6 +92,8 @@ export type NodeVolumeDataOptions = Omit<
   readonly growsMounted?: boolean
 }
 
+/** A copy is opened again when one of these changes. */
+const OPENED_FOR = ['isClaimed', 'epoch', 'releasedSeal', 'code', 'requiresCode'] as const
 const RELIEF_RETRY_MS = 5_000
 const DESCRIBE_WAIT_MS = 5_000
 const LAST_SYNC_MS = 30_000
@@ -256,8 +258,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
           .catch((error: unknown) =>
             this.#options.log.warn({ volume: home.name, error }, 'could not delete a snapshot'),
           )
-      const isSame = known?.epoch === home.epoch && known.releasedSeal === home.releasedSeal
-      if (home.isClaimed && !(isSame && known.isClaimed))
+      if (home.isClaimed && OPENED_FOR.some((field) => known?.[field] !== home[field]))
         this.open(home).catch((error: unknown) =>
           this.#options.log.warn({ volume: home.name, error }, 'could not open a volume'),
         )
@@ -267,7 +268,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   async open(home: VolumeHome): Promise<void> {
     checkNames(home.name, [home.id])
     await this.#live.open(home)
-    await this.#live.noteRestore(home)
+    await this.#live.noteUse(home)
     if (home.releasedSeal !== '')
       await this.#options.store.withLock(home.name, ({ folder }) =>
         removeSeal(folder, home.releasedSeal),
@@ -408,9 +409,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     await this.#links.close()
   }
 
-  async #reportCopies({ kind, volumeId, epoch, source, restoreEpoch }: VolumeOrder): Promise<void> {
+  async #reportCopies(order: VolumeOrder): Promise<void> {
+    const { kind, volumeId, epoch, source, restoreEpoch, code } = order
     const isListed = this.#support.copies
       .filter((copy) => copy.kind === 'standby' && copy.volumeId === volumeId)
+      .filter((copy) => code === '' || copy.code === code)
       .some((copy) => copy.epoch === source?.epoch && copy.restoreEpoch === restoreEpoch)
     if (kind === 'measure' || kind === 'checkpoint' || (kind === 'copy' && epoch === 0 && isListed))
       return

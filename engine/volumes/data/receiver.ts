@@ -33,7 +33,7 @@ import {
   listSnapshots,
   type Snapshot,
 } from './snapshots.ts'
-import { chooseSnapshot, settleSnapshot, writeNotes } from './standby-snapshots.ts'
+import { chooseSnapshot, noteCode, settleSnapshot, writeNotes } from './standby-snapshots.ts'
 import { btrfsReceiver, isRsyncDone, rsyncReceiver } from './transfer-programs.ts'
 
 export type ReceiverOptions = {
@@ -142,7 +142,7 @@ export class Receiver {
   }
 
   async #receive(
-    { volumeId, jobId, round, restoreEpoch }: VolumeOrder & { readonly round: number },
+    { volumeId, jobId, round, restoreEpoch, code }: VolumeOrder & { readonly round: number },
     pool: Pool,
     offer: VolumeOffer,
     download: Download,
@@ -161,6 +161,7 @@ export class Receiver {
       await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
       if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
       await writeNotes(path, offer.partners, { isRepeat: round !== 0, restoreEpoch })
+      await noteCode(pool, code)
       // btrfs marks a snapshot as received before its data is on the disk.
       await syncFileSystem(host, pool.root)
     } catch (error) {

@@ -3,15 +3,15 @@
  * has several, and the volumes of one task must all get those of one moment. So a snapshot is whole
  * only when its partners, the other volumes' snapshots of that moment, have arrived too.
  */
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { refusal } from '../../../lib/errors.ts'
 import { labelsAt, parseJson } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import type { Commands } from '../commands.ts'
-import { exists, type Pools } from './pools.ts'
+import { type Commands, syncFolders } from '../commands.ts'
+import { exists, type Pool, type Pools } from './pools.ts'
 import {
   compareSnapshots,
   dropSnapshots,
@@ -26,6 +26,8 @@ const PARTNERS = 'partners.json'
 const REPEAT = 'repeat'
 /** Has the `restoreEpoch` of the swarm that has ordered the snapshot. */
 const RESTORE = 'restore'
+/** Has the `NodeCopy.code` of a pool's snapshots. It lies in the pool's folder, as it seldom changes. */
+const CODE = 'code'
 
 /** Writes the notes beside a snapshot that is about to arrive at `path`. */
 export async function writeNotes(
@@ -39,6 +41,19 @@ export async function writeNotes(
     await writeFile(join(dirname(path), PARTNERS), JSON.stringify(Object.fromEntries(partners)))
   if (isRepeat) await writeFile(join(dirname(path), REPEAT), '')
   if (restoreEpoch > 0) await writeFile(join(dirname(path), RESTORE), String(restoreEpoch))
+}
+
+/** Notes the code of a snapshot that is about to arrive, unless that is unknown or noted already. */
+export async function noteCode(pool: Pool, code: string): Promise<void> {
+  if (code === '' || code === (await readCode(pool))) return
+  const path = join(pool.folder, CODE)
+  await writeFile(`${path}.new`, code, { flush: true })
+  await rename(`${path}.new`, path)
+  await syncFolders(pool.folder)
+}
+
+export async function readCode({ folder }: Pool): Promise<string> {
+  return (await readFile(join(folder, CODE), 'utf8').catch(ignoreMissing)) ?? ''
 }
 
 export async function readRestoreEpoch({ path }: Snapshot): Promise<number> {

@@ -8,11 +8,15 @@ import { emptyStackMarks, type StackMarks } from '../../../proto/gen/backups.ts'
 import { emptyContainerSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
+import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { listRevisions, listStackServices } from '../stacks.ts'
 
 /** Stored revisions never change, and each backup asks for all of them. */
 const DIGESTS = new WeakMap<readonly ServiceSpec[], string>()
+
+/** The orders of a node ask for the code of each of its volumes. */
+const getKnownCodes = newDerived(['services'], () => new Map<string, string>())
 
 /** Backups outlive releases, so the fields of the digest must stay as they are. */
 export function digestCode(services: readonly ServiceSpec[]): string {
@@ -38,6 +42,31 @@ export function findVolumeStack({ labels }: SwarmVolume): string | undefined {
   return labels.get(STACK_LABEL)
 }
 
+/** Returns the code of the volume's stack, or '' if it has no stack with services. */
+export function getVolumeCode(view: View, volume: SwarmVolume): string {
+  const stack = findVolumeStack(volume)
+  if (stack === undefined) return ''
+  return getKnownCodes(view).getOrInsertComputed(stack, () =>
+    listStackServices(view, stack).length > 0 ? getCode(view, stack) : '',
+  )
+}
+
+/** Returns the code that the home has noted in the current copy, or ''. */
+export function getNotedCode(view: View, { id, nodeId, epoch }: SwarmVolume): string {
+  const copies = view.nodes.get(nodeId)?.description?.volumeSupport?.copies
+  const current = copies?.find(
+    (copy) => copy.volumeId === id && copy.epoch === epoch && copy.kind !== 'standby',
+  )
+  return current?.code ?? ''
+}
+
+/** Returns the code that the volume's data belongs to. After a restore of the swarm, the home knows best. */
+export function getDataCode(view: View, volume: SwarmVolume): string {
+  const { restoredCode, backups } = volume
+  const deployed = backups?.deployedCode ?? ''
+  return (restoredCode && deployed === restoredCode && getNotedCode(view, volume)) || deployed
+}
+
 /** Returns the stored revision that fits the data of a backup. It may have been stored after the backup. */
 export function findRevisionOf(
   view: View,
@@ -50,7 +79,7 @@ export function findRevisionOf(
 
 /** Returns the marks for a backup of the data that the volume has now. */
 export function getPresentMarks(view: View, volume: SwarmVolume): StackMarks {
-  const code = volume.backups?.deployedCode ?? ''
+  const code = getDataCode(view, volume)
   const revision = findRevisionOf(view, findVolumeStack(volume) ?? '', { code, revision: 0 }) ?? 0
   return { ...emptyStackMarks, code, revision }
 }

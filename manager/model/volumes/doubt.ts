@@ -1,11 +1,13 @@
-/** Says why no task starts on a volume whose newest copy is not certain, and how a user decides. */
+/** Says why no task starts on a volume whose data is in doubt, and how a user decides. */
 
 import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
 import type { KeptCopy, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
 import type { View } from '../../store/view.ts'
+import { findVolumeStack } from '../backups/code.ts'
+import { refusesCode } from '../backups/surviving-code.ts'
 import { nameOfNode } from '../node.ts'
-import { listAdoptableCopies } from './copies.ts'
+import { isInDoubt, listAdoptableCopies } from './copies.ts'
 import { findFirstCopy } from './first-copy.ts'
 import { isHomeLost, nameOfNodeId } from './homes.ts'
 
@@ -30,7 +32,20 @@ export function describeDoubt(
       message: `volume ${name} waits for its newest copy`,
       advice: hindrance || 'the managers wait a moment for further nodes',
     }
-  return needsHome ? describeEarlierData(view, volume) : describeNewerCopy(view, volume)
+  if (needsHome) return describeEarlierData(view, volume)
+  return (
+    describeNewerCopy(view, volume) ?? (isAskedFor ? describeOtherCode(view, volume) : undefined)
+  )
+}
+
+/** Says that the data has survived a restore of the swarm, and does not belong to the restored code. */
+export function describeOtherCode(view: View, volume: SwarmVolume): Doubt | undefined {
+  if (!refusesCode(view, volume) || isInDoubt(volume) || isHomeLost(view, volume)) return undefined
+  const { name, nodeId } = volume
+  return {
+    message: `volume ${name} was last used by another version of stack ${findVolumeStack(volume)} than the restored one, so no task runs on it`,
+    advice: `deploy the version that wrote the data, or let the restored one use it with 'tsswarm volume adopt ${name} ${referToNode(view, nodeId)}'`,
+  }
 }
 
 /** Returns a survivor of a restore that has not listed its copies yet. */

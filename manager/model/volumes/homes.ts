@@ -19,6 +19,7 @@ import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
+import { refusesCode } from '../backups/surviving-code.ts'
 import { isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
 import { isHeldBack } from '../cluster-version.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
@@ -159,7 +160,8 @@ export function mustLeaveVolume(view: View, task: Task): boolean {
   if (task.nodeId === '') return false
   if (task.desiredState === 'running' && isOfRewindingStack(view, task)) return true
   return listTaskVolumes(view, task).some((volume) => {
-    if (isRewinding(volume)) return true
+    // The stack's other services would reach the data through a task that has survived with it.
+    if (isRewinding(volume) || refusesCode(view, volume)) return true
     const hasStarted = compareTaskState(getState(task), 'starting') >= 0
     if (volume.nodeId === task.nodeId)
       return isClosed(volume) || (!hasStarted && findClaimError(volume) !== undefined)

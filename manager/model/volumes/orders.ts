@@ -20,8 +20,10 @@ import {
 } from '../../../rules/volume-settings.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
+import { getNotedCode, getVolumeCode } from '../backups/code.ts'
 import { listExpiredIds } from '../backups/prune.ts'
 import { getHeldSetId, toOrderedPart } from '../backups/sets.ts'
+import { requiresCode } from '../backups/surviving-code.ts'
 import { listCheckpointOrders, listReaders } from '../checkpoints/orders.ts'
 import { listPinnedBackups } from '../checkpoints/points.ts'
 import { isRewinding } from '../checkpoints/rewinding.ts'
@@ -127,6 +129,8 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume) && !isRewinding(volume),
     jobs: [...jobs, ...listRepeatableJobs(volume), ...listLinkJobs(volume)],
+    code: volume.users.length > 0 ? getVolumeCode(view, volume) : '',
+    requiresCode: requiresCode(view, volume),
   }))
   return {
     id,
@@ -155,6 +159,8 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     growingBytes: getGrowingBytes(volume),
     watchesInodes: volume.hasBlockFile,
     backupSetId: getHeldSetId(volume),
+    code: access?.code ?? '',
+    requiresCode: access?.requiresCode ?? false,
   }
 }
 
@@ -168,7 +174,8 @@ function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
   const images = listImages(view, volume)
   const [link, homeAddr] = [mirror?.link, source?.addr ?? '']
   const differs = volume.difference !== undefined
-  return { volumeId, name, link, homeAddr, images, growth, scrub, differs }
+  const code = getNotedCode(view, volume)
+  return { volumeId, name, link, homeAddr, images, growth, scrub, differs, code }
 }
 
 /** A host that shuts down cannot be a mirror. It catches up when it is back. */
@@ -248,6 +255,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         images: isFinal(volume, job) && !usesLink ? [] : listImages(view, volume),
         comparesAll: job.id === linkId && volume.mirror?.comparesAll === true,
         needsImages: job.isOfOperation,
+        code: getNotedCode(view, volume),
         restoreEpoch: volume.lostEpochsUntil,
         swapsSides,
         mirrorPorts:

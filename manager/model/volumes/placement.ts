@@ -7,6 +7,7 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { driverOf } from '../../../rules/volume-options.ts'
 import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { isOfRestoredCode } from '../backups/surviving-code.ts'
 import { describeRewinding, isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findSealWait, isSealAtWork } from '../stack-settings/preview-data.ts'
@@ -80,6 +81,9 @@ export function findVolumeRule(
     toWait(findUnexamined(view, task)) ??
     volumes.map((each) => findWait(view, each)).find(Boolean)
   if (wait !== undefined) return wait
+  const newer = volumes.find((each) => isOfRestoredCode(view, each, task))
+  if (newer !== undefined)
+    return { kind: 'wait', reason: `volume ${newer.name} waits for the deployed version` }
   // An operation waits for a job by itself.
   const early = isJobTask(task) ? undefined : volumes.find((each) => awaitsConversion(view, each))
   if (early !== undefined)

@@ -1,6 +1,7 @@
 /**
  * Lets a backup of a stack's volumes follow each deployment, once its migrations have ended. It also
- * notes in each volume which code its data belongs to, and each backup records that.
+ * notes in each volume which code its data belongs to, and each backup records that. After a restore
+ * of the swarm, the first deployment decides which code may use the data that has survived.
  */
 import { SECOND_MS } from '../../../lib/clock.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
@@ -8,6 +9,7 @@ import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.
 import { isActive } from '../../../proto/task-state.ts'
 import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import { findVolumeStack, getCode } from '../../model/backups/code.ts'
+import { hasOtherCode, requiresCode } from '../../model/backups/surviving-code.ts'
 import { isAwaited, listSet } from '../../model/checkpoints/sets.ts'
 import { isPending } from '../../model/history/verification.ts'
 import { isJob, isScheduled } from '../../model/mode.ts'
@@ -16,6 +18,7 @@ import { isWaiting } from '../../model/start-order.ts'
 import { getState } from '../../model/task.ts'
 import { findCurrentStatus, isUnderWay } from '../../model/update-status.ts'
 import { withOwedBackup } from '../../model/volumes/backups.ts'
+import { isInDoubt } from '../../model/volumes/copies.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../../orchestrator/reconciler.ts'
 import type { Reconcile, Round } from '../../store/round.ts'
 import type { View } from '../../store/view.ts'
@@ -39,7 +42,11 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   // Most changes of a volume are reports, which say nothing about its code.
   const unsettled = [...volumes]
     .flatMap((id) => view.volumes.get(id) ?? [])
-    .filter((each) => isFollowed(each) && (!each.backups?.deployedCode || each.checkpoints?.round))
+    .filter(
+      (each) =>
+        (isFollowed(each) && (!each.backups?.deployedCode || each.checkpoints?.round)) ||
+        isRedeployed(view, each),
+    )
   return [
     ...[...services].flatMap((id) => view.services.get(id) ?? []).map(findStackName),
     ...[...stacks].map((id) => view.stacks.get(id)?.name),
@@ -51,7 +58,27 @@ function isFollowed({ users, nodeId }: SwarmVolume): boolean {
   return users.length > 0 && nodeId !== ''
 }
 
-function reconcileStack({ view, now, wallMs }: Round, stack: string): KeyOutcome {
+function isRedeployed(view: View, volume: SwarmVolume): boolean {
+  return volume.restoredCode !== '' && !requiresCode(view, volume)
+}
+
+function reconcileStack(round: Round, stack: string): KeyOutcome {
+  const { view, now } = round
+  const redeployed = listSet(view, stack).filter((each) => isRedeployed(view, each))
+  // A deployment that fails returns to the restored code, which must then stay away from the data.
+  const released = redeployed.filter(
+    (each) => !((hasOtherCode(view, each) || isInDoubt(each)) && isDeploying(view, stack)),
+  )
+  if (released.length > 0) {
+    const objects = released.map((volume) => ({ ...volume, restoredCode: '' }))
+    const changes = objects.map((object) => ({ kind: 'update', table: 'volumes', object }) as const)
+    return { changes, nextMs: now }
+  }
+  const outcome = noteCode(round, stack)
+  return redeployed.length > 0 ? { ...outcome, nextMs: now + RECHECK_MS } : outcome
+}
+
+function noteCode({ view, now, wallMs }: Round, stack: string): KeyOutcome {
   const volumes = listSet(view, stack).filter(isFollowed)
   if (volumes.length === 0) return NOTHING
   const code = getCode(view, stack)

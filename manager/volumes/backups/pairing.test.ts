@@ -141,7 +141,6 @@ describe('a restore of the swarm', () => {
     expect(found.map(({ message }) => message).join()).toMatch(
       /volume files may not fit .* older than the data that has survived in data/,
     )
-    expect(warnings.join('\n')).toMatch(/newer than their services.*: shop$/m)
     expect(warnings.join('\n')).toMatch(/not from one instant: shop$/m)
   })
 

@@ -6,11 +6,12 @@
 import { SECOND_MS } from '../../../lib/clock.ts'
 import type { BackupFacts } from '../../../proto/gen/backups.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { findRevisionOf, findVolumeStack } from '../../model/backups/code.ts'
+import { findRevisionOf, findVolumeStack, getCode } from '../../model/backups/code.ts'
 import { awaitsPairing, findFlaw, findRestored } from '../../model/backups/pairing.ts'
 import { listSet } from '../../model/checkpoints/sets.ts'
 import { NOTHING, newReconciler } from '../../orchestrator/reconciler.ts'
 import type { Change } from '../../store/change.ts'
+import { viewAfter } from '../../store/draft.ts'
 import type { Reconcile, Round } from '../../store/round.ts'
 import { isolate } from '../../store/runner.ts'
 
@@ -55,14 +56,6 @@ type Case = { readonly stack: string } & Record<'used' | 'volumes', readonly Swa
 
 function pair(round: Round, { stack, used, volumes }: Case, rollBack: RollBack): readonly Change[] {
   const { view } = round
-  const note = (add: (volume: SwarmVolume, facts: BackupFacts) => Partial<BackupFacts>): Change[] =>
-    volumes.flatMap((volume) => {
-      const { operation } = volume
-      if (operation?.facts === undefined) return []
-      const facts = { ...operation.facts, ...add(volume, operation.facts) }
-      const object = { ...volume, operation: { ...operation, facts } }
-      return { kind: 'update', table: 'volumes', object }
-    })
   // Data that has survived is at least as new as the services. Data that is still missing comes later, and is judged then.
   const made = used
     .filter((each) => findRestored(each) ?? !each.isRestoreDue)
@@ -71,8 +64,35 @@ function pair(round: Round, { stack, used, volumes }: Case, rollBack: RollBack):
   const isAlike = new Set(made.map((facts) => facts?.stack?.code)).size === 1
   const revision = isAlike ? findRevisionOf(view, stack, made[0]?.stack) : undefined
   const changes = revision === undefined ? '' : rollBack(round, stack, revision)
-  if (typeof changes !== 'string')
-    return [...changes, ...note(() => ({ returnedRevision: revision ?? 0 }))]
-  const obstacle = changes && `, and cannot go back (${changes})`
-  return note((volume, facts) => ({ misfit: `${findFlaw(view, volume, facts)}${obstacle}` }))
+  if (typeof changes === 'string') {
+    const obstacle = changes && `, and cannot go back (${changes})`
+    return volumes
+      .map((each) =>
+        withFacts(each, (facts) => ({ misfit: `${findFlaw(view, each, facts)}${obstacle}` })),
+      )
+      .map(update)
+  }
+  // No user has chosen this code, so it must not use data that turns out to have survived.
+  const restoredCode = getCode(viewAfter(view, changes), stack)
+  const returnedRevision = revision ?? 0
+  const returned = listSet(view, stack)
+    .map((each) =>
+      awaitsPairing(view, each) ? withFacts(each, () => ({ returnedRevision })) : each,
+    )
+    .map((each) => (each.restoredCode ? { ...each, restoredCode } : each))
+  return [...changes, ...returned.map(update)]
+}
+
+function withFacts(
+  volume: SwarmVolume,
+  add: (facts: BackupFacts) => Partial<BackupFacts>,
+): SwarmVolume {
+  const { operation } = volume
+  if (operation?.facts === undefined) return volume
+  const facts = { ...operation.facts, ...add(operation.facts) }
+  return { ...volume, operation: { ...operation, facts } }
+}
+
+function update(object: SwarmVolume): Change {
+  return { kind: 'update', table: 'volumes', object }
 }

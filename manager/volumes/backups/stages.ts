@@ -17,6 +17,7 @@ import {
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { CHANGING } from '../../../rules/data/backup-sets.ts'
 import { getSetKey } from '../../../rules/data/checkpoints.ts'
+import { getDataCode } from '../../model/backups/code.ts'
 import { findBackupTurnMs } from '../../model/backups/queue.ts'
 import { getStage, isStandIn } from '../../model/backups/sets.ts'
 import { findPointById } from '../../model/checkpoints/points.ts'
@@ -113,10 +114,14 @@ function awaitsHold(view: View, member: Member): boolean {
 }
 
 /** Gives all volumes the same marks, with what their nodes have found. */
-function queue({ now }: Moment, volume: Member, members: readonly Member[]): readonly Member[] {
+function queue(
+  { view, now }: Moment,
+  volume: Member,
+  members: readonly Member[],
+): readonly Member[] {
   // A large write takes several log entries, and a new leader may have only the first one.
   const ahead = members.find((each) => !isIn('compared')(each))
-  const marks = ahead ? marksOf(ahead) : settleMarks(marksOf(volume), members)
+  const marks = ahead ? marksOf(ahead) : settleMarks(view, marksOf(volume), members)
   return members.filter(isIn('compared')).map((member) => {
     const { operation } = withStage(member, 'queued', now)
     const backupPart = { ...emptyBackupPart, stage: 'queued', marks } as const
@@ -124,7 +129,7 @@ function queue({ now }: Moment, volume: Member, members: readonly Member[]): rea
   })
 }
 
-function settleMarks(begun: StackMarks, members: readonly Member[]): StackMarks {
+function settleMarks(view: View, begun: StackMarks, members: readonly Member[]): StackMarks {
   const unchanged = new Map(members.map(({ id, operation }) => [id, operation.snapshot]))
   const isWhole = members.length === begun.members.size
   const lastIds = new Set(members.map(({ backups }) => backups?.stack?.setId ?? ''))
@@ -135,7 +140,7 @@ function settleMarks(begun: StackMarks, members: readonly Member[]): StackMarks 
   const sharesPoint = (member: Member): boolean =>
     member.operation.facts?.stack?.pointId === pointId &&
     (!member.hasBlockFile || findPointById(member, pointId)?.isApart === false)
-  const isSameCode = members.every(({ backups }) => (backups?.deployedCode ?? '') === begun.code)
+  const isSameCode = members.every((member) => getDataCode(view, member) === begun.code)
   return {
     ...begun,
     ...(!isSameCode && { code: CHANGING, revision: 0 }),

@@ -1,4 +1,5 @@
 /** Compares each message of success in the careless operator's swarm with the simulated data. */
+import { getCode as digestStack, findVolumeStack } from '../../../manager/model/backups/code.ts'
 import { getMethod } from '../../../manager/model/checkpoints/sets.ts'
 import { awaitsCheckpoint } from '../../../manager/model/start-order.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -54,6 +55,12 @@ export class Claims {
   readonly #deployments = new Map<string, Deployment>()
   readonly #runs: Run[] = []
   #waitingSinceMs = Infinity
+  /** When the stack last had each code, by its digest. */
+  readonly #codeMs = new Map<string, number>()
+  /** The database that has last started on each copy. */
+  readonly #lastUses = new WeakMap<Copy, { readonly image: string; readonly atMs: number }>()
+  /** The last restore, until the code changes. `volumeIds` lacks the data that the operator has chosen. */
+  #restored: { code: string; untilMs: number; volumeIds: Set<string> } | undefined
 
   constructor(swarm: Swarm) {
     this.#swarm = swarm
@@ -84,7 +91,11 @@ export class Claims {
   }
 
   /** Restored managers may not know that a migration has run. */
-  loseState(): void {
+  loseState(restored: View): void {
+    const code = digestStack(restored, STACK)
+    const volumes = [...restored.volumes.list()].filter((each) => findVolumeStack(each) === STACK)
+    const volumeIds = new Set(volumes.map(({ id }) => id))
+    this.#restored = { code, untilMs: this.#codeMs.get(code) ?? Infinity, volumeIds }
     for (const [image, count] of this.#allowed) this.#allowed.set(image, count + 1)
     this.#deployments.clear()
     this.#asked.clear()
@@ -96,6 +107,21 @@ export class Claims {
 
   starts(task: Task): void {
     this.#instants.noteStart(task, this.#swarm.schedule.nowMs)
+  }
+
+  /** A task starts on this copy. */
+  uses({ serviceAnnotations, spec }: Task, copy: Copy): void {
+    if (serviceAnnotations?.name !== `${STACK}_db`) return
+    const { group, schedule } = this.#swarm
+    const image = spec?.container?.image ?? ''
+    const last = this.#lastUses.get(copy)
+    const { untilMs = Infinity, volumeIds } = this.#restored ?? {}
+    const isLater = last !== undefined && last.image !== image && last.atMs > untilMs
+    const hasHome = findNamed(group.view, copy.name)?.settings?.perNode !== true
+    if (isLater && hasHome && volumeIds?.has(copy.volumeId))
+      this.#swarm.violation(`CO18: a restore starts ${image} on the later data of ${last.image}`)
+    if (hasHome && copy.code) this.#lastUses.set(copy, { image, atMs: schedule.nowMs })
+    else this.#lastUses.delete(copy)
   }
 
   wrote(copy: Copy): void {
@@ -123,6 +149,7 @@ export class Claims {
   look(view: View): void {
     const { hosts, schedule } = this.#swarm
     this.#instants.noteCode(view, schedule.nowMs)
+    this.#followRestore(view)
     for (const { volumes } of hosts) for (const copy of volumes.disk.list()) this.wrote(copy)
     const isWaiting = [...view.services.list()].some(awaitsCheckpoint)
     this.#waitingSinceMs = isWaiting ? Math.min(this.#waitingSinceMs, schedule.nowMs) : Infinity
@@ -152,6 +179,15 @@ export class Claims {
       if (!saved.some(isBefore))
         this.#swarm.violation(`CO14: ${image} has changed ${name} without a point before it`)
     }
+  }
+
+  #followRestore(view: View): void {
+    const code = digestStack(view, STACK)
+    this.#codeMs.set(code, this.#swarm.schedule.nowMs)
+    if (code !== this.#restored?.code) this.#restored = undefined
+    for (const { id, outcomes } of view.volumes.list())
+      if (outcomes.some(({ kind, cause }) => kind === 'adopt' && cause === 'request'))
+        this.#restored?.volumeIds.delete(id)
   }
 
   #follow(view: View, id: string, asked: Asked): void {

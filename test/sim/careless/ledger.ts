@@ -71,6 +71,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const { name, history } = copy
     if (this.#swarm.hasPreviews) this.#swarm.expiries.starts(task)
     this.#swarm.points.starts(task, copy)
+    this.#swarm.claims.uses(task, copy)
     const atMs = this.#swarm.schedule.nowMs
     this.#swarm.trace(
       `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,

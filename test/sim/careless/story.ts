@@ -20,7 +20,7 @@ import {
   PRODUCTION_COMMANDS,
   setProduction,
 } from './swarm-commands.ts'
-import { IMPORT_COMMANDS } from './volume-commands.ts'
+import { acceptOtherCode, IMPORT_COMMANDS } from './volume-commands.ts'
 
 const ALWAYS = ['stack deploy', 'stack deploy --expires', 'stack rollback --with-data --at']
 /** The other deeds of a story that is about releases. */
@@ -134,6 +134,7 @@ function repair(operator: Operator): void {
       operator.do('node update', () => editNode(operator, id, { availability: 'active' }))
   operator.do('stack deploy', deploy)
   run(40)
+  if (acceptOtherCode(operator)) run(40)
   if (swarm.hosts.some(({ volumes }) => volumes.listMounted().length > 0))
     swarm.count('databases that run at the end')
 }

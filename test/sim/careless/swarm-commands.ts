@@ -18,6 +18,7 @@ import { listData } from './ledger.ts'
 import type { Deeds, Operator } from './operator.ts'
 import { BACKUP } from './shop.ts'
 import { newHostNode } from './swarm.ts'
+import { acceptOtherCode } from './volume-commands.ts'
 
 export const SWARM_COMMANDS: Deeds = {
   'swarm init': [
@@ -138,7 +139,8 @@ export function restoreOn(operator: Operator, host: Host, isNamed: (host: Host) 
   host.kill()
   swarm.told.loseState()
   swarm.points.loseState()
-  swarm.claims.loseState()
+  swarm.claims.loseState(store.view())
+  operator.later(40_000, () => acceptOtherCode(operator))
   for (const name of shop.names) {
     // The operator has set such a copy aside, and a survivor has the data that it chose instead.
     const isReplaced = ({

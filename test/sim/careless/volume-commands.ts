@@ -1,6 +1,7 @@
 /** The careless operator's `volume` commands. Each records the data that it asks to give up. */
 
 import { refusal } from '../../../lib/errors.ts'
+import { refusesCode } from '../../../manager/model/backups/surviving-code.ts'
 import { findNeeded } from '../../../manager/model/clean-up.ts'
 import { planRelease } from '../../../manager/volumes/release.ts'
 import type { WriteReply } from '../../../proto/gen/control.ts'
@@ -169,6 +170,17 @@ function adopt(operator: Operator): void {
   const { nodeId, epoch } = draw(any, ...(operator.findVolume(name)?.copies ?? []))
   const empty = epoch === 0 && draw(true, false)
   change(operator, { kind: 'adopt', adopt: { nodeId, empty, epoch: draw(0, epoch) } }, name)
+}
+
+/** Accepts the data that has survived a restore with other code. Returns whether there is any. */
+export function acceptOtherCode(operator: Operator): boolean {
+  const { view } = operator
+  const waiting = [...view.volumes.list()].filter((each) => !each.search && refusesCode(view, each))
+  for (const { name, nodeId } of waiting)
+    operator.do('volume adopt --with other code', () =>
+      change(operator, { kind: 'adopt', adopt: { nodeId, empty: false, epoch: 0 } }, name),
+    )
+  return waiting.length > 0
 }
 
 function discard(operator: Operator): void {

@@ -14,6 +14,7 @@ export type Copy = {
   volumeId: string
   epoch: number
   restoreEpoch?: number
+  code?: string | undefined
   readonly hasSnapshots: boolean
   readonly hasBlockFile?: boolean
   /** The link that the block file names. */
@@ -45,6 +46,7 @@ export type Snapshot = Mark & {
   /** Whether the node has fetched it without the managers. */
   readonly isRepeat: boolean
   readonly restoreEpoch?: number
+  code?: string | undefined
   readonly moment: Moment
 }
 
@@ -104,7 +106,8 @@ export class VolumeDisk {
   add(made: Omit<Copy, 'synced' | 'key'>): Copy {
     const { history: synced, origin } = made
     const { unreadable, isRotten } = origin ?? {}
-    const copy = { ...made, synced, unreadable, isRotten, key: `copy-${++this.#made}` }
+    const code = made.code || origin?.code
+    const copy = { ...made, synced, unreadable, isRotten, code, key: `copy-${++this.#made}` }
     this.#copies.add(copy)
     return copy
   }
@@ -174,15 +177,16 @@ export class VolumeDisk {
   /** Lists the copies as the node reports them. */
   describeCopies(): readonly NodeCopy[] {
     const copies = this.list().flatMap((copy): readonly NodeCopy[] => {
-      const { name, volumeId, epoch, key, restoreEpoch = 0 } = copy
-      const common = { ...emptyNodeCopy, name, volumeId, epoch }
+      const { name, volumeId, epoch, key, restoreEpoch = 0, code = '' } = copy
+      const common = { ...emptyNodeCopy, name, volumeId, epoch, code }
       if (this.#inPlace.get(name) !== copy) return [{ ...common, kind: 'kept', key }]
       return epoch === 0 ? [] : [{ ...common, kind: 'live', restoreEpoch }]
     })
     const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
-      const { name, volumeId, epoch, restoreEpoch = 0 } = snapshot
+      const { name, volumeId, epoch, restoreEpoch = 0, code = '' } = snapshot
       return {
         ...emptyNodeCopy,
+        code,
         restoreEpoch,
         kind: 'standby',
         name,

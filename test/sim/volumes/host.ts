@@ -146,6 +146,12 @@ export class VolumeHost implements RuntimeVolumes {
       this.checkpoints.report = report
       this.links.setOrders({ ...effect, report })
       for (const home of effect.homes) if (home.isClaimed) this.open(home)
+      for (const { volumeId, link, code } of effect.mirrors) {
+        const mirror = this.disk.findMirror(volumeId)
+        if (!mirror || mirror.jobId !== link?.id || code === '' || code === mirror.code) continue
+        mirror.code = code
+        this.noteChange()
+      }
     } else {
       const { jobId } = effect.order
       const job = new SimJob(this.#world, this, effect, (said) => {
@@ -167,10 +173,16 @@ export class VolumeHost implements RuntimeVolumes {
     this.links.setOrders(undefined)
   }
 
-  open({ id, name, epoch, restoreEpoch }: VolumeHome): SwarmError | undefined {
+  open({ id, name, epoch, restoreEpoch, code, requiresCode }: VolumeHome): SwarmError | undefined {
     const copy = this.putInPlace({ volumeId: id, epoch })
     if (typeof copy === 'string')
       return new SwarmError('unavailable', `volume ${name}: ${copy}`, { retriable: true })
+    if (code !== '' && code !== copy.code) {
+      if (requiresCode && copy.code)
+        return new SwarmError('unavailable', `volume ${name} has other code`, { retriable: true })
+      copy.code = code
+      this.noteChange()
+    }
     if (restoreEpoch >= epoch && restoreEpoch > (copy.restoreEpoch ?? 0)) {
       copy.restoreEpoch = restoreEpoch
       this.noteChange()

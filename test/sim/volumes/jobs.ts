@@ -232,6 +232,7 @@ export class SimJob {
       moment,
       isRepeat,
       restoreEpoch: this.#order.restoreEpoch,
+      code: this.#order.code,
       isReceived: true,
     }
     if (hasSnapshots) {
@@ -286,6 +287,7 @@ export class SimJob {
         history,
         moment,
         restoreEpoch,
+        code: this.#order.code,
         isMirror: true,
         isRepeat: false,
         isReceived: true,
@@ -310,9 +312,10 @@ export class SimJob {
     const link = from.links.serve(volumeId, jobId)
     const moment = { histories: new Map(), underWay: new Set<string>() }
     const mark = { name, volumeId, epoch, jobId, restoreEpoch, history: former.history, moment }
-    const { unreadable, isRotten } = former
+    const { unreadable, isRotten, code } = former
     link.snapshot = {
       ...mark,
+      code,
       unreadable,
       isRotten,
       isMirror: true,
@@ -494,6 +497,7 @@ export class SimJob {
       hasBlockFile,
       history,
       origin,
+      code: this.#order.code,
     })
     this.#world.watcher.made?.(copy)
     return { hasBlockFile }
