@@ -41,7 +41,7 @@ export function listLoginWarnings(caller: ApiCaller, before: Side, later: Side):
 function listOpenPorts(view: View, spec: Service['spec']): readonly string[] {
   const site = toSite(view, spec)
   if (site.ports.length === 0) return []
-  const guarded = { ...site, ports: [], routes: site.routes.filter(hasGuard) }
+  const guarded = { ...site, ports: [], publicPorts: [], routes: site.routes.filter(hasGuard) }
   return listOpenings([guarded], [{ ...guarded, ports: site.ports }])
     .filter((opening) => opening.kind === 'wider')
     .filter(({ was, is }) => [0, is.route.port].includes(was.route.port))

@@ -91,7 +91,9 @@ test('a Compose file deploys with a closed port, and only its key keeps the port
   expect(await run('service', 'inspect', '--pretty', 'shop_db')).toContain(
     'closed to the internet)',
   )
-  expect(await deploy({ 'x-tsswarm': { public_ports: [5432] } })).not.toContain('port 5432')
+  expect(await deploy({ 'x-tsswarm': { public_ports: [5432] } })).toMatch(
+    /revision 2\nwarning: [^\n]* is no longer private[^\n]*\n$/,
+  )
   expect(listMarks()).toEqual([false])
   expect(await deploy({})).toContain(CLOSED)
   expect(listMarks()).toEqual([true])

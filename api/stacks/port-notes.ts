@@ -17,7 +17,6 @@ import {
   formatPublicPorts,
   PUBLIC_PORTS_LABEL,
 } from '../../rules/docker/public-ports.ts'
-import { OLDEST_RELEASE } from '../../rules/oldest-version.ts'
 
 /** Returns whether `listPortWarnings` can have something to say about the spec. */
 export function hasPortWarnings(spec: ServiceSpec | undefined): boolean {
@@ -64,7 +63,7 @@ function warn(view: View, service: Service): readonly string[] {
 /** A token that may not read nodes sees none of them. */
 function describeOpenNodes(view: View): string {
   const [any] = view.nodes.list()
-  if (any === undefined) return `, except on any node that still runs ${OLDEST_RELEASE.name}`
+  if (any === undefined) return ', except on any node that still runs an older release'
   const names = listOpenNodes(view)
   return names.length === 0 ? '' : `, but stays open on ${formatNames(names)} until an upgrade`
 }

@@ -115,6 +115,7 @@ async function planFile(call: ToolCall, input: Deployment): Promise<Planned> {
     const specs = withKeptTraefik(
       (objects.Services ?? []).map(({ Spec }) => Spec),
       current,
+      (text) => world.warn(hide(text)),
     )
     const Services = specs.map((Spec) => ({ Spec }))
     const planned = await post(true, { Services, ExpectedRevision: input.Expect })

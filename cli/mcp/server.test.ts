@@ -279,6 +279,19 @@ test('a stack keeps the translation of its Traefik labels, and their guards', as
   expect((await swarm.run('route', 'ls')).out).toContain('site.test')
 })
 
+test('a tool publishes no new service that Traefik may have ignored', async () => {
+  const labelled = (host: string, more: object = {}) => ({
+    image: 'app:1',
+    deploy: { labels: { 'traefik.http.routers.a.rule': `Host(\`${host}\`)`, ...more } },
+  })
+  const web = labelled('site.test', { 'traefik.enable': 'true' })
+  await deployAsPerson(shop(web), '--traefik')
+  const File = JSON.stringify({ services: { web, admin: labelled('admin.test') } })
+
+  expect(await deploy(await connect(), { name: 'shop', File })).toContain('admin gets no routes')
+  expect((await swarm.run('route', 'ls', '-q')).out).toBe('site.test\n')
+})
+
 test('no tool swaps or drops a volume', async () => {
   const agent = await connect()
   await swarm.run('swarm', 'update', '--production=false')

@@ -121,6 +121,21 @@ test('a port of an interface is open on its addresses, and a missing address is 
   expect(kernel.table('tsswarm-abc1234')).not.toContain('8080')
 })
 
+test('private ports that the previous release has opened to everybody get their rules', async () => {
+  await publish({})
+  const port = publishedPort({ publishedPort: 5_432, targetPort: 5_432 })
+  await ports.open('t1', [{ ...port, publishedPort: 81 }, port])
+
+  await publish({ isPrivate: true })
+  await ports.makePrivate(new Map([['t1', [false, true]]]))
+
+  const guarded = kernel
+    .table('tsswarm-abc1234')
+    ?.match(/\d+(?= fib daddr type local jump private)/g)
+  expect(guarded).toEqual(['5432', '8080'])
+  expect(held.get('t1')?.ports.map((each) => each.isPrivate)).toEqual([undefined, true])
+})
+
 test('a port in use by another program is reported with that program until it is free', async () => {
   const onChange = vi.fn()
   ingressPorts.watch(onChange)

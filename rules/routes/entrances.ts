@@ -12,6 +12,8 @@ export type Site = {
   readonly service: string
   readonly routes: readonly Route[]
   readonly ports: readonly PortConfig[]
+  /** The ports of a database's container that are open to the internet only on request. */
+  readonly publicPorts?: readonly number[]
   readonly isOnHostNetwork: boolean
 }
 

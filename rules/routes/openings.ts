@@ -45,20 +45,23 @@ const STEPS_MAX = 500_000
 
 /** Returns what a change opens. A service that only `before` has is removed. */
 export function listOpenings(before: readonly Site[], after: readonly Site[]): readonly Opening[] {
-  const later = new Map(after.map((site) => [site.service, site]))
-  const ofPorts = before.flatMap((site) => listPublicPorts(site, later.get(site.service)))
+  const earlier = new Map(before.map((site) => [site.service, site]))
+  const ofPorts = after.flatMap((site) => listOpenedPorts(earlier.get(site.service), site))
   return [...listPastGuards(before, after), ...ofPorts]
 }
 
-/** Finds the private ports of databases that become public. */
-function listPublicPorts(before: Site, after: Site | undefined): readonly Wider[] {
-  if (after === undefined || !before.ports.some(({ isPrivate }) => isPrivate)) return []
+/** Finds the ports of databases that become public. A new one would be private by default. */
+function listOpenedPorts(before: Site | undefined, after: Site): readonly Wider[] {
+  const { publicPorts = [] } = after
+  if (publicPorts.length === 0 && !before?.ports.some(({ isPrivate }) => isPrivate)) return []
   const listPorts = (site: Site) => listEntrances(site).filter(({ kind }) => kind === 'port')
-  const old = Map.groupBy(listPorts(before), ({ route }) => route.port)
-  const loosened = [{ guard: 'allow', how: 'is no longer private' }] as const
+  const old = Map.groupBy(before ? listPorts(before) : [], ({ route }) => route.port)
   return listPorts(after).flatMap((is): readonly Wider[] => {
     const peers = old.get(is.route.port) ?? []
-    const was = peers.find(({ limit }) => limit.isPrivate)
+    const closed = peers.find(({ limit }) => limit.isPrivate)
+    const was = closed ?? (publicPorts.includes(is.route.port) ? is : undefined)
+    const how = closed ? 'is no longer private' : 'opens a database to the internet'
+    const loosened = [{ guard: 'allow', how }] as const
     if (!was || is.limit.isPrivate || peers.some(({ limit }) => isWithinLimit(is.limit, limit)))
       return []
     return [{ kind: 'wider', was, is, host: '', path: '/', isOfRequest: true, loosened }]

@@ -7,6 +7,7 @@ import { hasGuard, listGuards } from '../../../rules/routes/guards.ts'
 import { describeOpening, listOpenings, type Opening } from '../../../rules/routes/openings.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK } from '../networks.ts'
+import { listPublicPorts } from '../specs/private-ports.ts'
 import { toServedRoute } from './logins.ts'
 import { listRoutes } from './routes.ts'
 
@@ -18,6 +19,7 @@ export function toSite(view: View, spec: ServiceSpec | undefined): Site {
     service: nameOfSpec(spec),
     routes: listRoutes(view, spec),
     ports: spec?.endpoint?.ports ?? [],
+    publicPorts: listPublicPorts(spec),
     isOnHostNetwork: spec?.task?.networks.some(({ target }) => target === HOST_NETWORK) === true,
   }
 }

@@ -7,7 +7,7 @@
  */
 import type { ContainerSpec, ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
-import { findPublicPorts } from '../../../rules/docker/public-ports.ts'
+import { findPublicPorts, PUBLIC_PORTS_LABEL } from '../../../rules/docker/public-ports.ts'
 import type { View } from '../../store/view.ts'
 import { closesPrivatePorts, isHeldBack } from '../cluster-version.ts'
 import { HOST_NETWORK } from '../networks.ts'
@@ -93,6 +93,23 @@ export function withPrivatePorts(
   return ports.every((port, index) => port === endpoint.ports[index])
     ? spec
     : { ...spec, endpoint: { ...endpoint, ports } }
+}
+
+/** Returns the ports of a database's container that the label opens to the internet. */
+export function listPublicPorts(spec: ServiceSpec | undefined): readonly number[] {
+  const named = findPublicPorts(spec?.annotations?.labels)
+  if (named === undefined) return []
+  return listOpenDatabasePorts(spec)
+    .map(({ targetPort }) => targetPort)
+    .filter((number) => named.includes(number))
+}
+
+/** A preview is made from production's file, whose public ports were not meant for it. */
+export function withoutPublicPorts(spec: ServiceSpec): ServiceSpec {
+  const { annotations } = spec
+  if (!annotations?.labels.has(PUBLIC_PORTS_LABEL)) return spec
+  const labels = new Map([...annotations.labels].filter(([key]) => key !== PUBLIC_PORTS_LABEL))
+  return { ...spec, annotations: { ...annotations, labels } }
 }
 
 export function hasPrivatePort(spec: ServiceSpec | undefined): boolean {

@@ -27,6 +27,7 @@ import type { View } from '../../store/view.ts'
 import { findPlaceKey, isTraefikLabel } from '../claims/uses.ts'
 import { inheritGuards } from '../routes/kept-guards.ts'
 import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { withoutPublicPorts } from '../specs/private-ports.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
 import { getCopies, isPrivate } from './copy-marks.ts'
@@ -150,7 +151,7 @@ class Isolation {
 
   /** Call it after the functions for the other objects. */
   toService(given: ServiceSpec): ServiceSpec {
-    const spec = this.#withoutPorts(this.#withoutHosts(given))
+    const spec = this.#withoutPorts(this.#withoutHosts(withoutPublicPorts(given)))
     const { task } = spec
     if (task?.container === undefined) return spec
     const refer = (kind: Kind, reference: FileReference): FileReference => {
