@@ -118,14 +118,16 @@ export function parseRefusal(output: string): string {
     .slice(0, 300)
 }
 
-/** Returns the reason for each backend of `config` that the output of a failed check names by line. */
+/** Returns the reason for each section of `config` that the output of a failed check names. */
 export function parseRefusedBackends(output: string, config: string): ReadonlyMap<string, string> {
   const lines = config.split('\n')
-  const alerts = output.matchAll(new RegExp(`^\\[ALERT\\].*?\\[${CONFIG_FILE}:(\\d+)\\].*`, 'gm'))
   const reasons = new Map<string, string>()
-  for (const [alert, number] of alerts) {
+  for (const [alert] of output.matchAll(/^\[ALERT\].*/gm)) {
+    const number = new RegExp(`\\[${CONFIG_FILE}:(\\d+)\\]`).exec(alert)?.[1] ?? 0
     const head = lines.slice(0, Number(number)).findLast((line) => !line.startsWith(' '))
-    const name = head?.split(' ')[1] ?? ''
+    // The checks that follow the reading name a backend, and no line.
+    const name = head?.split(' ')[1] ?? /(?:proxy|backend) '?([\w-]+)/i.exec(alert)?.[1]
+    if (name === undefined) continue
     if (!reasons.has(name)) reasons.set(name, parseRefusal(alert))
   }
   return reasons

@@ -3,6 +3,7 @@
  * a request never passes the rules of another route. `frontends.ts` chooses the backend.
  */
 
+import { isEqual } from '../../lib/equal.ts'
 import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
 import { HTTPS_PORT, isStream, UPDATE_HOLD_MS } from '../../rules/routes/route.ts'
 import { formatIsHttps } from './client.ts'
@@ -20,11 +21,11 @@ import {
   formatAnswer,
   formatClients,
   formatSection,
-  quote,
   quoteFormat,
   when,
   whenBefore,
 } from './syntax.ts'
+import { getUserList } from './user-lists.ts'
 
 export const NOT_FOUND: string = formatAnswer(404, 'no route has this host and path')
 
@@ -55,19 +56,26 @@ export const LOGINS = 'logins'
 const IS_PREFLIGHT =
   '{ method OPTIONS } { req.hdr(origin) -m found } { req.hdr(access-control-request-method) -m found }'
 
+/** The rules of each route, so that a change of one route does not format all others again. */
+const ruleTexts: WeakMap<Route, { readonly key: unknown; readonly text: string }> = new WeakMap()
+
 export function formatBackend(
   planned: PlannedRoute,
   servers: readonly Server[],
   settings: RouterSettings,
 ): string {
   const { name, route } = planned
-  const users = [...route.users].map(([user, hash]) => `user ${user} password ${quote(hash)}`)
-  const backend = formatSection(`backend ${name} from ${isStream(route) ? 'tcp' : 'http'}`, [
-    ...formatRules(planned, settings),
-    ...servers.map((server) => `server ${server.taskId} ${formatServer(route, server)}`),
-  ])
-  const hasUsers = users.length > 0 && planned.fault === undefined
-  return backend + (hasUsers ? formatSection(`userlist ${name}`, users) : '')
+  const key = [name, planned.fault, settings]
+  let known = ruleTexts.get(route)
+  if (known === undefined || !isEqual(known.key, key)) {
+    const head = `backend ${name} from ${isStream(route) ? 'tcp' : 'http'}`
+    known = { key, text: formatSection(head, formatRules(planned, settings)) }
+    ruleTexts.set(route, known)
+  }
+  const lines = servers.map(
+    (server) => `  server ${server.taskId} ${formatServer(route, server)}\n`,
+  )
+  return known.text + lines.join('')
 }
 
 /** Returns the backend that gives the API's connections to the daemon, with each client's address. */
@@ -155,15 +163,16 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
 }
 
 /** A password's hash is slow on purpose, so the digest of a correct login is remembered. */
-function formatPassword({ name, route }: PlannedRoute): readonly string[] {
+function formatPassword(planned: PlannedRoute): readonly string[] {
+  const { name, route } = planned
+  if (route.users.size === 0) return []
   const isRight = '{ var(req.admitted) -m found }'
-  return when(
-    route.users.size > 0,
+  return [
     `set-var(req.login) req.fhdr(authorization,1),concat(/${name}),sha2`,
-    `set-var(req.admitted) bool(1) if { var(req.login),in_table(${LOGINS}) } || { http_auth(${name}) }`,
+    `set-var(req.admitted) bool(1) if { var(req.login),in_table(${LOGINS}) } || { http_auth(${getUserList(planned)}) }`,
     `track-sc1 var(req.login) table ${LOGINS} if ${isRight}`,
     `auth realm restricted unless ${isRight}${route.allowsPreflight ? ` || ${IS_PREFLIGHT}` : ''}`,
-  )
+  ]
 }
 
 /** Returns the address lists, and the table that counts each client's requests. */

@@ -19,6 +19,7 @@ import { SCRIPT, SCRIPT_FILE } from './script.ts'
 import { type Backend, LIVE_MAP, type ServerPlan } from './servers.ts'
 import { SPARES } from './spares.ts'
 import { formatSection, when } from './syntax.ts'
+import { formatUserLists } from './user-lists.ts'
 
 /** The workers' root directory. It is empty, apart from the socket for the API's clients. */
 export const JAIL = 'empty'
@@ -33,6 +34,8 @@ export type RouterConfig = {
   readonly frame: string
   /** The sections before the routes' backends. */
   readonly head: string
+  /** The sections after them. */
+  readonly userLists: string
   /** The maps and the script, by file name. */
   readonly files: ReadonlyMap<string, string>
 }
@@ -50,7 +53,8 @@ const GLOBAL = [
   `uid ${NOBODY}`,
   `gid ${NOBODY}`,
   `chroot ${JAIL}`,
-  `stats socket unix@${WORKER_SOCKET} mode 600 level user`,
+  // The worker gets its tasks on this socket while the master reloads.
+  `stats socket unix@${WORKER_SOCKET} mode 600 level admin`,
   'fd-hard-limit 200000',
   'tune.http.maxhdr 500',
   // An old worker keeps its WebSockets for this long after a reload.
@@ -115,9 +119,10 @@ export function newConfig(plan: RoutePlan, id: string): RouterConfig {
     formatBackends({ ...plan, routes: SPARES, logins: [] }),
   ].join('')
   const frame = digestVersion(JSON.stringify([global, sections]))
-  const version = digestVersion(JSON.stringify([frame, formatBackends(plan), ...files]))
+  const userLists = formatUserLists(plan)
+  const version = digestVersion(JSON.stringify([frame, formatBackends(plan), userLists, ...files]))
   const head = formatSection('global', [`description ${version}`, ...global]) + sections
-  return { plan, version, frame, head, files }
+  return { plan, version, frame, head, userLists, files }
 }
 
 /**
@@ -125,7 +130,7 @@ export function newConfig(plan: RoutePlan, id: string): RouterConfig {
  * of pieces, and only the piece of a backend that has changed is formatted again.
  */
 export function formatFiles(
-  { plan, head, files }: RouterConfig,
+  { plan, head, userLists, files }: RouterConfig,
   { backends, values }: ServerPlan,
 ): ReadonlyMap<string, readonly string[]> {
   const pieces = [...plan.routes, ...plan.logins].map((each) => {
@@ -138,7 +143,7 @@ export function formatFiles(
   return new Map<string, readonly string[]>([
     ...[...files].map(([name, text]) => [name, [text]] as const),
     [LIVE_MAP, [formatMap(values)]],
-    [CONFIG_FILE, [head, ...pieces]],
+    [CONFIG_FILE, [head, ...pieces, userLists]],
   ])
 }
 

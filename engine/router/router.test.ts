@@ -24,6 +24,7 @@ import {
 } from './runtime-commands.ts'
 import { planServers, type ServerPlan } from './servers.ts'
 import { groupTasks } from './service-tasks.ts'
+import { findPlainPart } from './spares.ts'
 import { quote } from './syntax.ts'
 import { type Counters, compareCounters, findCounters } from './usage.ts'
 
@@ -46,6 +47,23 @@ function workerOf({ backends, values }: ServerPlan): WorkerState {
 }
 
 describe('routes', () => {
+  test.each([
+    [['new.test'], ['new.test']],
+    [['new.test', 'new.test/admin,allow=10.0.0.1'], []],
+    [['old.test/new'], []],
+    [['gone.test/new'], []],
+    [['*.wild.test'], []],
+  ])('of %j, %j need not wait for the reload that others need', (added, keys) => {
+    const served = planRoutes(routeTable({ services: { app: ['old.test', 'gone.test'] } }))
+    const wanted = planRoutes(routeTable({ services: { app: ['old.test,compress'], web: added } }))
+
+    const routes = findPlainPart(served, wanted)?.routes ?? []
+
+    expect(routes.filter(({ serviceId }) => serviceId === 'web').map(({ key }) => key)).toEqual(
+      keys,
+    )
+  })
+
   test('the longest entry of the map is the first route that matches', async () => {
     const paths = fc.stringMatching(/^(\/[ab]{1,2}){0,2}\/?$/)
     const routes = fc.uniqueArray(
@@ -293,6 +311,13 @@ describe('answers', () => {
 
     expect([...parseRefusedBackends(output, config).keys()]).toEqual(['b_2'])
     expect(parseRefusal(output)).toBe('unknown keyword')
+  })
+
+  test('a refusal without a line names its backend too', () => {
+    const output = `[ALERT]    (1) : config : Proxy 'a_1': unable to find required table.
+[ALERT]    (1) : config : Fatal errors found in configuration.`
+
+    expect([...parseRefusedBackends(output, '').keys()]).toEqual(['a_1'])
   })
 })
 

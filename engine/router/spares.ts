@@ -5,7 +5,7 @@
  */
 import { isEqual } from '../../lib/equal.ts'
 import { emptyRoute, type PlainHttp, type Route } from '../../proto/gen/routes.ts'
-import { isStream } from '../../rules/routes/route.ts'
+import { compareRoutes, isStream } from '../../rules/routes/route.ts'
 import { listMaps, MAPS } from './maps.ts'
 import type { PlannedRoute, RoutePlan } from './route-plan.ts'
 
@@ -55,6 +55,29 @@ export function lendSpares(served: Served, wanted: RoutePlan): Loan | undefined 
   }
   const commands = listMapCommands(renameLent(served), renameLent({ plan: wanted, lent }))
   return commands && { plan: wanted, lent, commands }
+}
+
+/**
+ * Returns `served` with those new routes of `wanted` that need not wait for its other changes, or
+ * undefined if there are none. A route waits if it could get the requests for one of those.
+ */
+export function findPlainPart(served: RoutePlan, wanted: RoutePlan): RoutePlan | undefined {
+  const gone = new Map(served.routes.map((each) => [each.name, each]))
+  const waiting = new Set<string>()
+  const added: PlannedRoute[] = []
+  for (const each of wanted.routes) {
+    const { name, route, fault } = each
+    const isPlain =
+      fault === undefined && fits(route, { ...emptyRoute, plainHttp: route.plainHttp })
+    if (isEqual(each, gone.get(name))) gone.delete(name)
+    else if (isPlain && !gone.has(name) && !route.host.startsWith('*')) added.push(each)
+    else waiting.add(route.host)
+  }
+  for (const { route } of gone.values()) waiting.add(route.host)
+  const free = added.filter(({ route }) => !waiting.has(route.host))
+  if (free.length === 0) return undefined
+  const routes = [...served.routes, ...free].sort((a, b) => compareRoutes(a.route, b.route))
+  return { ...served, routes }
 }
 
 /** Returns the plan with the names of the backends that really serve its routes. */

@@ -83,11 +83,12 @@ export class LoopbackRouter {
     this.router = this.#newRouter(await this.keeper.listRouterPorts())
   }
 
-  /** Gives the router these routes, and does not wait for a reload. */
-  setRoutes(world: RouteWorld, endpoints: readonly Endpoint[]): Promise<void> {
+  /** Gives the router these routes, and does not wait for a reload that is not due yet. */
+  async setRoutes(world: RouteWorld, endpoints: readonly Endpoint[]): Promise<void> {
     const { httpPort, httpsPort } = this
     this.#table = routeTable({ ...world, settings: { httpPort, httpsPort, ...world.settings } })
-    return this.setTasks(endpoints)
+    await this.setTasks(endpoints)
+    await this.router.settle()
   }
 
   setTasks(endpoints: readonly Endpoint[]): Promise<void> {
@@ -103,7 +104,7 @@ export class LoopbackRouter {
         throw new Error(this.router.error)
       return this.router.servedVersion === version || undefined
     })
-    await this.setTasks(endpoints)
+    await this.router.settle()
   }
 
   /** Starts a task. By default, it answers with what it has received. */

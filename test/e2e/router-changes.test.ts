@@ -1,5 +1,6 @@
 /** Tests new routes without a reload, and the route for all hosts, with the real HAProxy. */
 import http from 'node:http'
+import { setTimeout as delay } from 'node:timers/promises'
 import tls from 'node:tls'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { mergeCounts } from '../../engine/router/usage.ts'
@@ -107,6 +108,50 @@ test('among many routes, each request is counted once, and a changed task surviv
     'web-3',
     'app-1',
   ])
+})
+
+describe('beside the slow passwords of another service', () => {
+  const users = Array.from(
+    { length: 40 },
+    (_, at) => `user=u${at}:$2y$10$${'a'.repeat(21)}.${'a'.repeat(31)}`,
+  )
+  const services = { web: ['web.test'], app: [`app.test,${users}`] }
+
+  test('tasks are replaced during the check and the reload, and no request fails', async () => {
+    let task = await world.startTask('web-s0')
+    await world.serve({ services: { web: services.web } }, [task])
+    let isServed = false
+    const served = world.serve({ services }, [task]).finally(() => (isServed = true))
+    const timesMs: number[] = []
+
+    for (let at = 1; !isServed; at++) {
+      const [old, sinceMs] = [task, performance.now()]
+      task = await world.startTask(`web-s${at}`)
+      await world.setTasks([task])
+      timesMs.push(performance.now() - sinceMs)
+      world.stopTask(old.id)
+      expect(await findTask('https://web.test/', 'POST')).toBe(task.id)
+      await delay(100)
+    }
+
+    await served
+    // The check and the reload take about half of the time each.
+    const totalMs = timesMs.reduce((sum, ms) => sum + ms + 100, 0)
+    expect(Math.max(...timesMs)).toBeLessThan(totalMs / 5)
+    expect((await world.ask('https://app.test/')).status).toBe(401)
+  })
+
+  test('a route without options does not wait for the next reload', async () => {
+    const reloads = await countReloads()
+    const app = [...services.app, 'later.test,compress']
+
+    await world.setRoutes({ services: { ...services, app, new: ['plain.test'] } }, tasks)
+
+    expect([await findTask('https://plain.test/'), await countReloads()]).toEqual([
+      'new-1',
+      reloads,
+    ])
+  })
 })
 
 describe('the route for all hosts', () => {

@@ -4,6 +4,7 @@ import { CONFIG_FILE } from '../../../engine/router/process.ts'
 import { routeTable } from '../../../test/route-world.ts'
 import { CheckedPlans } from './checked-plans.ts'
 
+const ANN = `user=ann:$1$salt$${'a'.repeat(22)}`
 const TABLE = routeTable({ services: { web: ['a.test', 'b.test,compress', 'c.test,sticky'] } })
 
 /** Returns plans whose HAProxy refuses the first line that has each word. */
@@ -30,6 +31,28 @@ test('a refused route is set aside with its own reason, and the others are serve
 
 test('a refusal outside of the routes is an error with HAProxy’s reason', async () => {
   await expect(refusing('chroot').checkRoutes(TABLE)).rejects.toThrow(/configuration.*: no chroot$/)
+})
+
+test('routes with the same users share their hashes, and HAProxy checks these only once', async () => {
+  const counts: number[] = []
+  const check = async (files: ReadonlyMap<string, string>): Promise<undefined> => {
+    counts.push(files.get(CONFIG_FILE)?.match(/ password /g)?.length ?? 0)
+  }
+  const plans = new CheckedPlans({ check }, 'id')
+  const web = ['a', 'b', 'c'].map((name) => `${name}.test,${ANN}`)
+
+  await plans.checkRoutes(routeTable({ services: { web } }))
+  const { userLists } = await plans.checkRoutes(routeTable({ services: { web, app: ['d.test'] } }))
+
+  expect([counts, userLists.match(/ password /g)?.length]).toEqual([[1, 0], 1])
+})
+
+test('a refused password sets aside each route that has it', async () => {
+  const web = [`a.test,${ANN}`, `b.test,${ANN}`, 'c.test']
+
+  const { plan } = await refusing('user ann').checkRoutes(routeTable({ services: { web } }))
+
+  expect(plan.routes.map(({ fault }) => fault !== undefined)).toEqual([true, true, false])
 })
 
 test('only a change of routes or settings makes a new plan', async () => {

@@ -1,7 +1,7 @@
 /**
  * Lets HAProxy check new routes and certificates before the router uses them. A route or certificate
  * that HAProxy refuses is set aside, so that all others are served. Certificates are checked apart
- * from routes and only once, because HAProxy reads them slowly.
+ * from routes. They and the lists of users are checked only once, because HAProxy reads them slowly.
  */
 
 import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
@@ -17,6 +17,7 @@ import { CONFIG_FILE } from '../../../engine/router/process.ts'
 import { planRoutes } from '../../../engine/router/route-plan.ts'
 import { planServers } from '../../../engine/router/servers.ts'
 import { NO_TASKS } from '../../../engine/router/service-tasks.ts'
+import { formatUserLists, getUserList, listUserLists } from '../../../engine/router/user-lists.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
@@ -36,7 +37,10 @@ export class CheckedPlans {
   /** HAProxy's reason for refusing each certificate file, or '' if it has accepted the file. */
   #verdicts = new Map<string, string>()
   #planned: { readonly table: RouteTable; readonly config: RouterConfig } | undefined
+  /** A check may still use an earlier table when the next one arrives. */
+  #configs = new WeakMap<RouteTable, RouterConfig>()
   #checkedVersion = ''
+  #checkedUserLists: ReadonlySet<string> = new Set()
   #checked:
     | (Pick<RouteTable, 'certificates'> & { readonly result: CheckedCertificates })
     | undefined
@@ -48,35 +52,43 @@ export class CheckedPlans {
 
   /** Returns the configuration for the table, which may not have been checked yet. */
   plan(table: RouteTable): RouterConfig {
-    const last = this.#planned
-    const config =
-      last !== undefined && hasSameRoutes(last.table, table)
-        ? last.config
-        : newConfig(planRoutes(table, this.#refusedRoutes), this.#id)
-    this.#planned = { table, config }
-    return config
+    return this.#configs.getOrInsertComputed(table, () => {
+      const last = this.#planned
+      const config =
+        last !== undefined && hasSameRoutes(last.table, table)
+          ? last.config
+          : newConfig(planRoutes(table, this.#refusedRoutes), this.#id)
+      this.#planned = { table, config }
+      return config
+    })
   }
 
   /** Returns a configuration that HAProxy accepts. Throws a SwarmError if there is none. */
   async checkRoutes(table: RouteTable): Promise<RouterConfig> {
     const config = this.plan(table)
     if (config.version === this.#checkedVersion) return config
-    const pieces = formatFiles(config, planServers(config.plan, table, NO_TASKS))
+    const userLists = formatUserLists(config.plan, this.#checkedUserLists)
+    const pieces = formatFiles({ ...config, userLists }, planServers(config.plan, table, NO_TASKS))
     const files = new Map([...pieces].map(([name, own]) => [name, own.join('')]))
     const output = await this.#files.check(files, [])
     if (output === undefined) {
       this.#checkedVersion = config.version
+      this.#checkedUserLists = new Set(listUserLists(config.plan).keys())
       return config
     }
     const reasons = parseRefusedBackends(output, files.get(CONFIG_FILE) ?? '')
-    const refused = config.plan.routes.filter(({ name, fault }) => !fault && reasons.has(name))
+    const refused = config.plan.routes.flatMap((each) => {
+      const reason = reasons.get(each.name) ?? reasons.get(getUserList(each))
+      return each.fault === undefined && reason !== undefined ? { ...each, reason } : []
+    })
     if (refused.length === 0) throw newRefusal(output)
     // The plan may be that of an earlier table, whose routes are equal but other objects.
-    for (const { name, serviceId, route } of refused)
+    for (const { serviceId, route, reason } of refused)
       for (const own of table.services.get(serviceId)?.routes ?? [])
         if (isEqual(reopenRoute(own), route))
-          this.#refusedRoutes.set(own, `HAProxy refuses it (${reasons.get(name)})`)
+          this.#refusedRoutes.set(own, `HAProxy refuses it (${reason})`)
     this.#planned = undefined
+    this.#configs = new WeakMap()
     return this.checkRoutes(table)
   }
 

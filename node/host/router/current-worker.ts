@@ -25,7 +25,12 @@ import {
   type WorkerState,
 } from '../../../engine/router/runtime-commands.ts'
 import type { ServerPlan } from '../../../engine/router/servers.ts'
-import { lendSpares, renameLent, type Served } from '../../../engine/router/spares.ts'
+import {
+  findPlainPart,
+  lendSpares,
+  renameLent,
+  type Served,
+} from '../../../engine/router/spares.ts'
 import type { Log } from '../../../lib/log.ts'
 import { runsOldCode } from '../../io/old-code.ts'
 import type { MasterSocket } from './master-socket.ts'
@@ -35,6 +40,8 @@ const REREAD_MAX = 50
 
 export class CurrentWorker {
   readonly pid: number
+  /** Whether the master is reading the files for this worker's successor, and passes nothing on. */
+  isReloading = false
   readonly #master: MasterSocket
   readonly #log: Log
   #state: WorkerState | undefined
@@ -63,11 +70,11 @@ export class CurrentWorker {
     this.#settled = commands.length === 0 ? plan : undefined
     if (commands.length === 0) return
     this.#state = undefined
-    const answers = await this.#master.tell(this.pid, commands)
+    const answers = await this.#tell(commands)
     this.#isOutdated ||= slowsHttp2(before, commands)
     const names = [...open.backends.keys()]
     if (names.length <= REREAD_MAX) {
-      const read = await this.#master.tell(this.pid, listRereadCommands(names))
+      const read = await this.#tell(listRereadCommands(names))
       this.#state = findRereadState(before, names, read)
     }
     const after = await this.#findState()
@@ -88,7 +95,7 @@ export class CurrentWorker {
     this.#givenCertificates = commands?.length === 0 ? wanted : undefined
     if (commands?.length === 0) return
     this.#certificates = undefined
-    await this.#master.tell(this.pid, commands ?? [])
+    await this.#tell(commands ?? [])
     // A certificate that is too large for a command arrives with the next reload.
     const left = listCertificateCommands(await this.listCertificates(), wanted)
     this.#isOutdated ||= left?.length !== 0
@@ -96,7 +103,7 @@ export class CurrentWorker {
 
   async listCertificates(): Promise<ReadonlySet<string>> {
     if (this.#certificates !== undefined) return this.#certificates
-    const [answer = ''] = await this.#master.tell(this.pid, [CERTIFICATES_COMMAND])
+    const [answer = ''] = await this.#tell([CERTIFICATES_COMMAND])
     this.#certificates = parseCertificateNames(answer)
     return this.#certificates
   }
@@ -115,20 +122,22 @@ export class CurrentWorker {
   }
 
   /**
-   * Serves the routes that `config` adds from spare backends, if nothing else has changed. Returns
-   * whether it has done so.
+   * Serves the routes without options that `config` adds from spare backends. Returns whether
+   * nothing else has changed.
    */
   async addRoutes(config: RouterConfig, plan: (of: RoutePlan) => ServerPlan): Promise<boolean> {
     const served = this.#served
-    if (served === undefined || served.version === config.version) return false
-    const loan = served.frame === config.frame ? lendSpares(served, config.plan) : undefined
-    if (loan === undefined || this.#isOutdated) return false
-    this.#served = { ...loan, version: config.version, frame: config.frame }
-    await this.setTasks(plan(this.rename(loan.plan)))
-    const answers = await this.#master.tell(this.pid, loan.commands)
+    if (served === undefined || served.version === config.version || this.#isOutdated) return false
+    const whole = served.frame === config.frame ? lendSpares(served, config.plan) : undefined
+    const part = whole ? undefined : findPlainPart(served.plan, config.plan)
+    const loan = whole ?? (part && lendSpares(served, part))
+    if (loan === undefined) return false
+    this.#served = { ...loan, version: whole ? config.version : '', frame: served.frame }
+    await this.setTasks(plan(this.rename(config.plan)))
+    const answers = await this.#tell(loan.commands)
     // HAProxy does not know a map that no rule uses.
     this.#isOutdated ||= answers.some((each) => !/^\s*$|^Unknown map/.test(each))
-    return true
+    return whole !== undefined
   }
 
   /** Returns whether the worker must be replaced to serve this configuration. */
@@ -151,8 +160,13 @@ export class CurrentWorker {
     return runsOldCode(this.pid, 'haproxy')
   }
 
+  #tell(commands: readonly string[]): Promise<readonly string[]> {
+    const master = this.#master
+    return this.isReloading ? master.tellDirectly(commands) : master.tell(this.pid, commands)
+  }
+
   async #findState(): Promise<WorkerState | undefined> {
-    this.#state ??= findWorkerState(await this.#master.tell(this.pid, STATE_COMMANDS))
+    this.#state ??= findWorkerState(await this.#tell(STATE_COMMANDS))
     return this.#state
   }
 }

@@ -33,12 +33,15 @@ export class MasterSocket {
 
   /** Waits until the master answers and has tried `reloads` reloads. Returns undefined if it ends. */
   async awaitProcesses(reloads = 0): Promise<Processes | undefined> {
-    const sinceMs = performance.now()
+    let sinceMs = performance.now()
     for (let openMs = sinceMs; performance.now() - openMs < CLOSED_MS_MAX; await delay(POLL_MS)) {
       const answer = await this.#ask('show proc')
       const processes = await this.#findStarted(answer)
       if (processes !== undefined && processes.reloads >= reloads) return processes
-      if (answer !== undefined) openMs = performance.now()
+      // The master closes its socket while it reads the files. A worker does not outlive it.
+      const isReading = answer === undefined && (await this.tellDirectly(['show version']))[0] !== ''
+      if (answer !== undefined || isReading) openMs = performance.now()
+      if (isReading) sinceMs = openMs
       if (openMs - sinceMs > ANSWER_TIMEOUT_MS) throw newSilence()
     }
     return undefined
@@ -51,13 +54,20 @@ export class MasterSocket {
     return answers
   }
 
+  /** Like `tell`, for the worker that takes new connections. It answers while the master reloads. */
+  async tellDirectly(commands: readonly string[]): Promise<readonly string[]> {
+    const answers: string[] = []
+    for (const command of commands) answers.push((await this.#ask(command, WORKER_SOCKET)) ?? '')
+    return answers
+  }
+
   /**
    * Replaces the current worker, and calls `onReplaced` before the old one can end. An open
    * connection to its own socket keeps it alive until then.
    */
   async reload(
     { reloads }: Processes,
-    onReplaced: () => Promise<void>,
+    onReplaced: (processes: Processes | undefined) => Promise<void>,
   ): Promise<Processes | undefined> {
     const pin = await tryConnect(join(this.#directory, WORKER_SOCKET))
     try {
@@ -67,7 +77,7 @@ export class MasterSocket {
       }
       await this.#ask('reload')
       const processes = await this.awaitProcesses(reloads + 1)
-      await onReplaced()
+      await onReplaced(processes)
       return processes
     } finally {
       pin?.destroy()

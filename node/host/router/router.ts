@@ -2,8 +2,8 @@
  * The node's router: it makes HAProxy serve the swarm's routes (docs/contributing/routes.md).
  * `engine/router` computes the configuration and the commands, and the keeper runs the process.
  *
- * Each pass first gives the running worker its tasks, because a task's stop waits for that. Then
- * it checks and writes the files, starts HAProxy, and reloads it if that is needed and due. Between
+ * A pass checks and writes the files, starts HAProxy, and reloads it if that is needed and due.
+ * The running worker gets its tasks beside the passes, because a task's stop waits for that. Between
  * the passes, the router watches the floating address, new host names, and upgrades.
  */
 
@@ -26,6 +26,7 @@ import { when } from '../../../engine/router/syntax.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { readText } from '../../../lib/io/read-text.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -97,6 +98,8 @@ export class Router {
   readonly #approvals: Approvals
   readonly #apiClients: ApiClients
   readonly #passes = new CoalescedRuns(() => this.#pass())
+  readonly #taskUpdates = new CoalescedRuns(() => this.#alone(() => this.#updateTasks()))
+  readonly #lock = new KeyedLock()
   /** Undefined until the managers have told this daemon whether the node routes anything. */
   #wanted: { readonly input: RouterInput | undefined } | undefined
   /** The configuration in HAProxy's files. */
@@ -162,13 +165,21 @@ export class Router {
     this.#wanted = { input }
     const pass = this.#passes.request()
     // An HAProxy that cannot start sends no requests, so nothing needs to wait for it.
-    const isBroken = input !== undefined && this.error !== '' && this.#worker === undefined
-    if (!isBroken) await raceTimeout(pass, WAIT_MS_MAX)
+    if (input !== undefined && this.error !== '' && this.#worker === undefined) return
+    // The pass meets the same failure, and reports it.
+    const tasks = this.#taskUpdates.request().catch(() => undefined)
+    const done = tasks.then(() => (input && this.#worker ? undefined : pass))
+    await raceTimeout(done, WAIT_MS_MAX)
   }
 
   /** Tries again whatever has failed, and notices what has changed in HAProxy. */
   repair(): void {
-    void this.#passes.request()
+    void this.settle()
+  }
+
+  /** Resolves after the next pass. A reload that is not due yet may follow later. */
+  settle(): Promise<void> {
+    return this.#passes.request()
   }
 
   /** Sends new clients to other routers, and waits until the open requests have finished. */
@@ -201,9 +212,30 @@ export class Router {
     return probeRoutes(this.#options.paths.routerDirectory, served, probes)
   }
 
+  #findInput(): RouterInput | undefined {
+    return this.#shutdown === 'over' ? undefined : this.#wanted?.input
+  }
+
+  /** Runs work that reads or changes the worker's tasks. Checks and reloads must stay outside. */
+  #alone<T>(work: () => Promise<T>): Promise<T> {
+    return this.#lock.run('', work)
+  }
+
+  async #updateTasks(): Promise<void> {
+    if (this.#findInput() === undefined) return
+    if (this.#worker?.isReloading !== true) this.#findWorker(await this.#master.findProcesses())
+    const [input, worker] = [this.#findInput(), this.#worker]
+    if (input === undefined) return
+    const config = this.#plans.plan(input.table)
+    await worker?.setTasks(this.#planServers(worker.rename(config.plan), input))
+    if (this.#written !== undefined) this.#write(this.#written)
+    // A configuration that the previous daemon has left running needs no check.
+    else if ((await worker?.needsReload(config)) === false) this.#write(config)
+  }
+
   async #pass(): Promise<void> {
     if (this.#wanted === undefined) return
-    const input = this.#shutdown === 'over' ? undefined : this.#wanted.input
+    const input = this.#findInput()
     clearTimeout(this.#timer)
     try {
       if (input === undefined) await this.#stop()
@@ -273,6 +305,7 @@ export class Router {
 
   async #stop(): Promise<void> {
     if (this.#isStopped) return
+    await this.#taskUpdates.untilIdle()
     await this.#setPorts([])
     this.#apiClients.close()
     await this.#options.keeper.stopRouter()
@@ -286,14 +319,15 @@ export class Router {
   async #serve(input: RouterInput): Promise<readonly CodedError[]> {
     const { table, namespace } = input
     this.#isStopped = false
-    const running = this.#findWorker(await this.#master.findProcesses())
     const config = this.#plans.plan(table)
     const { plan, version } = config
+    if (this.#worker?.isReloading) await this.#takeOver(await this.#master.awaitProcesses(), config)
+    await this.#taskUpdates.request()
+    const running = this.#worker
+    const planLatest = (of: RoutePlan) => this.#planServers(of, this.#findInput() ?? input)
     // Checking the files is slow, and must not delay the new route's certificate.
-    if (await running?.addRoutes(config, (of) => this.#planServers(of, input)))
+    if (await this.#alone(async () => running?.addRoutes(config, planLatest)))
       this.#reloadDueMs = Math.max(this.#reloadDueMs, performance.now() + RELOAD_PAUSE_MS)
-    else await running?.setTasks(this.#planServers(running.rename(plan), input))
-    if (this.#written !== undefined) this.#write(this.#written, input)
     const { httpPort, httpsPort } = plan.settings
     this.#meter.setRoutes(plan, running?.rename(plan) ?? plan)
     if (namespace === undefined) throw new SwarmError('failed-precondition', NO_SANDBOX)
@@ -308,7 +342,7 @@ export class Router {
     const sinceMs = performance.now()
     const isDue = running === undefined || sinceMs >= this.#reloadDueMs
     if (isDue && this.#written?.version !== version)
-      this.#write(await this.#plans.checkRoutes(table), input)
+      this.#write(await this.#plans.checkRoutes(table))
     await this.#options.keeper.startRouter({ namespace, httpPort, httpsPort })
     await this.#setPorts([httpPort, httpsPort])
     await this.#update(input, certificates.files, isDue ? sinceMs : undefined)
@@ -326,11 +360,11 @@ export class Router {
   ): Promise<void> {
     const config = this.#plans.plan(input.table)
     const processes = await this.#master.awaitProcesses()
-    const worker = this.#findWorker(processes)
+    await this.#taskUpdates.request()
+    const worker = this.#worker
     if (processes === undefined || worker === undefined) throw this.#newFailure('has ended')
     await worker.setCertificates(certificates)
-    await worker.setTasks(this.#planServers(worker.rename(config.plan), input))
-    if (!(await worker.needsReload(config))) {
+    if (!(await this.#alone(() => worker.needsReload(config)))) {
       this.#loaded = input.table.certificates
       // The master becomes the new program at a reload, and would end if that could not start.
       if (await worker.runsOldCode()) await this.#checkProgram()
@@ -341,8 +375,11 @@ export class Router {
       this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
+    await this.#alone(async () => {
+      worker.isReloading = true
+    })
     const after = await this.#master
-      .reload(processes, () => this.#meter.read())
+      .reload(processes, (replaced) => this.#takeOver(replaced, config))
       .finally(() => {
         this.#reloadDueMs = performance.now() + getReloadPauseMs(performance.now() - sinceMs)
       })
@@ -350,9 +387,18 @@ export class Router {
       throw this.#newFailure('could not reload')
     const old = after.old.map((pid) => ({ pid, bytes: readOwnBytes(pid) }))
     for (const { pid } of listSurplus(old, totalmem())) this.#endOldWorker(pid)
-    // The new worker must learn what it serves before a route can be added to it.
-    await this.#findWorker(after)?.needsReload(config)
     this.#loaded = input.table.certificates
+  }
+
+  /** A new worker starts with the tasks that its files had, which may have changed since. */
+  async #takeOver(processes: Processes | undefined, config: RouterConfig): Promise<void> {
+    await this.#alone(async () => {
+      if (this.#worker !== undefined) this.#worker.isReloading = false
+      // It must learn what it serves before a route can be added to it.
+      await this.#findWorker(processes)?.needsReload(config)
+    })
+    await this.#taskUpdates.request()
+    await this.#meter.read()
   }
 
   #findWorker(processes: Processes | undefined): CurrentWorker | undefined {
@@ -363,7 +409,9 @@ export class Router {
     return this.#worker
   }
 
-  #write(config: RouterConfig, input: RouterInput): void {
+  #write(config: RouterConfig): void {
+    const input = this.#findInput()
+    if (input === undefined) return
     this.#files.write(formatFiles(config, this.#planServers(config.plan, input)))
     this.#written = config
   }
