@@ -3,12 +3,19 @@
 import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { isCode, refusal } from '../../lib/errors.ts'
-import { namesOf } from '../../lib/linux-paths.ts'
+import { namesOf, PATH_LENGTH_MAX } from '../../lib/linux-paths.ts'
 import { decompress } from '../files/compression.ts'
 import { sandboxed } from '../runtime/sandbox.ts'
 import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
+import { FILES_MAX, FileCount, PATHS_BYTES_MAX } from './file-count.ts'
 import type { Entry, Source } from './sources.ts'
+
+/** Writes a command's output to `$0`, and ends it just beyond the limits. A failure prints a word. */
+const LIST_SCRIPT = `{ { "$@" || echo failed >&3; } | head -n ${FILES_MAX + 1} | head -c ${PATHS_BYTES_MAX + 1} >"$0"; } 3>&1`
+/** Other work gets a turn after this many names. */
+const NAMES_PER_TURN = 200
 
 export type AddedArchive = {
   /** The path of a file that `tar` can read. */
@@ -18,7 +25,8 @@ export type AddedArchive = {
 
 /**
  * Returns undefined if the file is no tar archive, even if it is compressed. Throws if the archive
- * is damaged, or if the node cannot decompress it. Temporary files are kept in `folder`.
+ * is damaged or has too many files, or if the node cannot decompress it. Temporary files are kept
+ * in `folder`.
  */
 export async function findArchive(
   { path, name }: Pick<Source, 'path' | 'name'>,
@@ -28,11 +36,10 @@ export async function findArchive(
 ): Promise<AddedArchive | undefined> {
   if (!(await isArchive(path))) return undefined
   const index = join(folder, randomUUID())
-  const { exitCode, stderr } = await host.run(
-    sandboxed(
-      ['tar', '--list', `--file=${path}`, `--index-file=${index}`, '--quoting-style=literal'],
-      { reads: [path], writes: [folder] },
-    ),
+  const list = ['tar', '--list', `--file=${path}`, '--quoting-style=literal']
+  const sandbox = { program: 'tar', reads: [path], writes: [folder] }
+  const { exitCode, stdout, stderr } = await host.run(
+    sandboxed(['sh', '-c', LIST_SCRIPT, index, ...list], sandbox),
     { timeoutMs: FILES_MS },
   )
   // The node lacks the program for this format. `decompress` needs none for zstd, and names the
@@ -50,9 +57,17 @@ export async function findArchive(
   const listed = await readFile(index, 'latin1')
   // `tar` reports no error for a compressed file that is shorter than one header.
   if (listed === '' || stderr.includes('does not look like a tar archive')) return undefined
-  if (exitCode !== 0)
+  const lines = listed.split('\n')
+  new FileCount(`the archive ${name}`).add(listed.length, lines.length - 1)
+  if (exitCode !== 0 || stdout !== '')
     throw refusal(
       `the archive ${name} is damaged: ${stderr.trim().split('\n')[0]}: replace it, or use COPY to keep it packed`,
     )
-  return { path, names: new Set(listed.split('\n').map((line) => namesOf(line).join('/'))) }
+  const names = new Set<string>()
+  for (const [at, line] of lines.entries()) {
+    if (at % NAMES_PER_TURN === 0) await setImmediate()
+    // `tar` cannot unpack a longer name.
+    if (line.length <= PATH_LENGTH_MAX) names.add(namesOf(line).join('/'))
+  }
+  return { path, names }
 }

@@ -11,6 +11,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { packContext } from '../../cli/build/pack-context.ts'
 import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import { sleepSync } from '../../lib/io/sleep-sync.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import {
   host,
@@ -244,6 +245,28 @@ test('a pipe is not copied, because reading it might never end', async () => {
   await expect(findSources(folder, 'pipe', { unpacks: true, name: 'ADD' })).rejects.toThrow(
     'pipe is not a file or folder',
   )
+})
+
+test('the sources of one instruction share a limit, however often it names them', async () => {
+  const deep = `${'d'.repeat(240)}/`.repeat(14)
+  const files = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`${deep}${at}`, '']))
+
+  await expect(build(`FROM scratch\nCOPY ${'. '.repeat(200)}/`, { files })).rejects.toThrow(
+    'COPY has more than 500000 files, or their paths have more than 64 MiB',
+  )
+})
+
+test('slow patterns leave most of the thread to other work', async () => {
+  const from = write({ a: '', b: '', c: '' })
+  const excludes = (): boolean => {
+    sleepSync(30)
+    return false
+  }
+  const before = performance.eventLoopUtilization()
+
+  await findSources(from, '.', { name: 'COPY', excluded: { excludes, mayInclude: () => true } })
+
+  expect(performance.eventLoopUtilization(before).idle).toBeGreaterThan(150)
 })
 
 test('files of an image keep their owner, mode and name', async () => {

@@ -14,6 +14,7 @@ import type { ImageBuild, StepFiles } from '../runtime/image-building.ts'
 import type { Context, HostPrograms } from './context.ts'
 import { type CopyTarget, copySources, isFolderPath, type Owner } from './copy.ts'
 import { downloadSource } from './download-source.ts'
+import { FileCount } from './file-count.ts'
 import { type BuildRequest, checkHostNetwork } from './local-builds.ts'
 import { digestSources, type ImageDigests } from './source-digests.ts'
 import { findSources, newSource, type Origin, type Source } from './sources.ts'
@@ -198,11 +199,12 @@ async function listSources(
   const excluded = parseFlagRules(copy.excludes, '--exclude')
   const selection = { name, from, keepsParents, excluded, unpacks: unpacks ?? name === 'ADD' }
   const sources: Source[] = []
+  const files = new FileCount(name)
   for (const path of copy.paths) {
     if (WEB_ADDRESS.test(path)) {
       const source = await downloadSource(path, { target, folder, checksum, buildKit, signal })
       sources.push({ ...source, kind: unpacks ? 'archive' : 'file' })
-    } else for (const found of await findSources(root, path, selection)) sources.push(found)
+    } else for (const found of await findSources(root, path, selection, files)) sources.push(found)
   }
   if (!isClassic) return sources
   const count = sources.length + copy.documents.length

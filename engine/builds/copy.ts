@@ -29,6 +29,7 @@ import { checkPath, LINKS_MAX, newDanglingLink, toRefusal } from '../files/open-
 import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 import { type AddedArchive, findArchive } from './added-archive.ts'
 import { CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'
+import { FileCount } from './file-count.ts'
 import {
   decodeName,
   type Entry,
@@ -327,7 +328,7 @@ async function addArchive(
 
 /** Lists an unpacked archive. A folder without an entry in the archive is only a parent. */
 async function listUnpacked(folder: string, { names }: AddedArchive): Promise<readonly Entry[]> {
-  return (await listEntries(folder)).map(({ name, kind }) => ({
+  return (await listEntries(folder, new FileCount('ADD'))).map(({ name, kind }) => ({
     name,
     kind: kind === 'folder' && !names.has(name) ? 'parent' : kind,
   }))

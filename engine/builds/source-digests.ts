@@ -4,7 +4,7 @@
  */
 import { createHash, type Hash, hash } from 'node:crypto'
 import { createReadStream, lstatSync, readFileSync, readlinkSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { relative } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { refusal } from '../../lib/errors.ts'
 import type { BuildImage, ImageBuild } from '../runtime/image-building.ts'
@@ -87,7 +87,7 @@ export class ImageDigests {
   async compute(root: string, sources: readonly Source[], folder: string): Promise<string> {
     const names = sources.flatMap(({ path, entries }) => {
       const base = encodeName(relative(root, path))
-      return [base, ...entries.map(({ name }) => join(base, name))]
+      return [base, ...entries.map(({ name }) => (base === '' ? name : `${base}/${name}`))]
     })
     const pack = [...(await newPackCommand(root, names, folder)), '--file=-', ...WITHOUT_TIMES]
     const sandbox = { program: 'tar', reads: [root, folder] }

@@ -3,9 +3,10 @@
  * `source-digests.ts` computes their cache keys, and `copy.ts` copies them.
  */
 import { randomUUID } from 'node:crypto'
-import { chmod, opendir, readdir, stat, writeFile } from 'node:fs/promises'
+import type { Dirent } from 'node:fs'
+import { chmod, opendir, stat, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { setImmediate } from 'node:timers/promises'
+import { setTimeout as delay, setImmediate } from 'node:timers/promises'
 import { matchesPattern } from '../../lib/docker/name-pattern.ts'
 import { type IgnoreRules, parseFlagRules } from '../../lib/dockerfile/ignore.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
@@ -14,6 +15,7 @@ import { findInRoot } from '../containerd/rootfs.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { Files } from './client-files.ts'
 import { CAPABILITY_FLAGS } from './context.ts'
+import { FileCount } from './file-count.ts'
 
 /** An instruction takes its files from this source. An empty stage has no image. */
 export type Origin =
@@ -54,25 +56,28 @@ type Inclusion = {
 }
 
 const WILDCARD = /[*?[]/
+/** A match that takes longer is followed by a pause, which is this many times as long. */
+const SLOW_MATCH = { ms: 2, pauseFactor: 4 } as const
 
 /** Returns the files and folders in `root` that match a source path or pattern. */
 export async function findSources(
   root: string,
   given: string,
   selection: Selection,
+  count: FileCount = new FileCount(selection.name),
 ): Promise<readonly Source[]> {
   const { unpacks, keepsParents, excluded } = selection
   const [base, kept] = keepsParents ? splitParents(given) : [joinPath('/', given), '']
   const hasPattern = WILDCARD.test(base)
   const included = kept === '' ? undefined : newInclusion(kept)
   const sources: Source[] = []
-  for (const each of hasPattern ? await listMatches(root, base) : [base]) {
+  for (const each of hasPattern ? await listMatches(root, base, count) : [base]) {
     const path = await findInRoot(root, each)
     if (path === undefined) throw newMissing(each, selection)
     const name = basename(each)
     const info = await stat(path)
     if (info.isDirectory()) {
-      const entries = await listEntries(path, included, excluded)
+      const entries = await listEntries(path, count, included, excluded)
       if (included && entries.length === 0 && !WILDCARD.test(given) && !excluded?.excludes(kept))
         throw newMissing(join(base, kept), selection)
       sources.push({ path, name, kind: 'folder', entries })
@@ -162,43 +167,54 @@ function newInclusion(pattern: string): Inclusion {
 /** Returns the selected contents of a folder. Each folder comes right before its own contents. */
 export async function listEntries(
   root: string,
+  count: FileCount,
   included?: Inclusion,
   excluded?: IgnoreRules,
 ): Promise<readonly Entry[]> {
   const entries: Entry[] = []
   const visit = async (prefix: string): Promise<void> => {
-    const children = await readdir(pathOf(root, prefix), {
-      encoding: 'buffer',
-      withFileTypes: true,
-    })
-    for (const child of children.sort((a, b) => a.name.compare(b.name))) {
-      // Matching blocks the thread, so other work gets a turn before each file.
-      await setImmediate()
-      const name = prefix + child.name.toString('latin1')
-      const path = decodeName(name)
-      const isExcluded = excluded?.excludes(path) ?? false
-      const isSelected = !isExcluded && (included?.matches(path) ?? true)
-      if (!child.isDirectory()) {
-        if (isSelected && !child.isSocket())
-          entries.push({ name, kind: child.isSymbolicLink() ? 'link' : 'file' })
-        continue
-      }
-      if (isExcluded ? !excluded?.mayInclude(path) : !isSelected && !included?.mayContain(path))
-        continue
-      const count = entries.push({ name, kind: isSelected ? 'folder' : 'parent' })
-      await visit(`${name}/`)
-      if (!isSelected && entries.length === count) entries.pop()
+    const children: Entry[] = []
+    for await (const child of await opendir(pathOf(root, prefix), { encoding: 'latin1' })) {
+      const name = prefix + child.name
+      const kind = await matchInTurn(() => select(decodeName(name), child))
+      if (kind === undefined) continue
+      count.add(name.length)
+      children.push({ name, kind })
     }
+    for (const child of children.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+      const length = entries.push(child)
+      if (child.kind === 'folder' || child.kind === 'parent') await visit(`${child.name}/`)
+      if (child.kind === 'parent' && entries.length === length) entries.pop()
+    }
+  }
+  const select = (path: string, child: Dirent): Entry['kind'] | undefined => {
+    const isExcluded = excluded?.excludes(path) ?? false
+    if (!isExcluded && (included?.matches(path) ?? true)) {
+      if (child.isSocket()) return undefined
+      return child.isDirectory() ? 'folder' : child.isSymbolicLink() ? 'link' : 'file'
+    }
+    if (!child.isDirectory()) return undefined
+    const isNeeded = isExcluded ? excluded?.mayInclude(path) : included?.mayContain(path)
+    return isNeeded ? 'parent' : undefined
   }
   await visit('')
   return entries
+}
+
+/** Matching blocks the thread, so other work gets a turn after each file. */
+async function matchInTurn<T>(match: () => T): Promise<T> {
+  const sinceMs = performance.now()
+  const result = match()
+  const tookMs = performance.now() - sinceMs
+  await (tookMs > SLOW_MATCH.ms ? delay(SLOW_MATCH.pauseFactor * tookMs) : setImmediate())
+  return result
 }
 
 /**
  * Returns the paths in `root` that match an absolute pattern, in alphabetical order. Links are
  * followed only before the first wildcard.
  */
-async function listMatches(root: string, pattern: string): Promise<readonly string[]> {
+async function listMatches(root: string, pattern: string, count: FileCount): Promise<readonly string[]> {
   const parts = pattern.split('/')
   const first = parts.findIndex((part) => WILDCARD.test(part))
   const start = parts.slice(0, first).join('/')
@@ -206,10 +222,10 @@ async function listMatches(root: string, pattern: string): Promise<readonly stri
   if (base === undefined) return []
   const found: string[] = []
   const visit = async (folder: string, level: number): Promise<void> => {
-    // Read a few entries at a time, so that matching a large folder does not block the thread.
-    for await (const entry of await opendir(join(base, folder), { bufferSize: 8 })) {
+    for await (const entry of await opendir(join(base, folder))) {
       const path = `${folder}/${entry.name}`
-      if (!matchesPattern(parts[level] ?? '', entry.name)) continue
+      if (!(await matchInTurn(() => matchesPattern(parts[level] ?? '', entry.name)))) continue
+      count.add(path.length)
       if (level === parts.length - 1) found.push(start + path)
       else if (entry.isDirectory()) await visit(path, level + 1)
     }

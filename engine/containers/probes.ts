@@ -17,6 +17,7 @@ import type { Probe, ProbeOutcome } from '../runtime/runtime.ts'
 import { type ExecProcesses, newExecRequest, START_TIMEOUT_MS } from './exec-processes.ts'
 import { type Lifecycle, SIGKILL_EXIT_CODE } from './lifecycle.ts'
 import { openProbeOutput } from './probe-output.ts'
+import { ProbePace } from './probe-pace.ts'
 
 export type ProbesOptions = {
   readonly processes: ExecProcesses
@@ -37,6 +38,7 @@ const EXIT_POLL_MS = 100
 
 export class Probes {
   readonly #options: ProbesOptions
+  readonly #pace = new ProbePace()
 
   constructor(options: ProbesOptions) {
     this.#options = options
@@ -77,6 +79,9 @@ export class Probes {
 
   async #run(taskId: string, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {
     const { host, taskDirectory, processes } = this.#options
+    const waitMs = this.#pace.getWaitMs(taskId, performance.now())
+    // An abort ends the wait, and is noticed below.
+    if (waitMs > 0) await delay(waitMs, undefined, { signal }).catch(() => undefined)
     const record = await processes.getRecord(taskId)
     const output = await openProbeOutput(join(taskDirectory, taskId, FIFO), host)
     try {

@@ -276,3 +276,19 @@ test.each<readonly [Given, string]>([
     message: expect.stringContaining(reason),
   })
 })
+
+test('a long list of folders is not kept until the end, and all of them get their times', async () => {
+  const folders = Array.from({ length: 300 }, (_, at) => `top/${'./'.repeat(1_900)}${at}`)
+  const entries = ['top', ...folders].flatMap((name): readonly Given[] => [
+    { name, kind: 'folder', mode: 0o755 },
+    { name: `${name}/file` },
+  ])
+  const getTime = (name = ''): number => lstatSync(join(root, 'data', name)).mtimeMs
+
+  await expect(unpack(root, '/data', archive(...entries, { name: '../out' }))).rejects.toThrow()
+  expect(getTime(folders[0])).toBe(1_000)
+
+  rmSync(join(root, 'data/top'), { recursive: true })
+  await unpack(root, '/data', archive(...entries, { name: 'top/last' }))
+  expect(new Set(['top', ...folders].map(getTime))).toEqual(new Set([1_000]))
+})

@@ -33,6 +33,8 @@ import { removeTree } from './remove-tree.ts'
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
 const FOLDER_MODE = 0o755
+/** The new folders wait for their times until their paths have this many characters together. */
+const WAITING_LENGTH_MAX = 1024 * 1024
 
 export type UnpackRules = {
   /** If true, a file can replace a non-empty folder, and a folder can replace a file. */
@@ -64,10 +66,16 @@ export async function unpack(
   const pieces = archive[Symbol.asyncIterator]()
   const first = await pieces.next()
   if (first.done === true) return
-  const made: TarEntry[] = []
+  let made: TarEntry[] = []
+  let madeLength = 0
   try {
     for await (const { entry: given, data } of readTar(joined(first.value, pieces))) {
       const entry = { ...given, ...owner }
+      if (madeLength > WAITING_LENGTH_MAX) {
+        made = await finishFolders(root, folder, made, entry)
+        madeLength = 0
+      }
+      if (entry.kind === 'folder') madeLength += entry.name.length
       if (setsTop && entry.kind === 'folder' && namesOf(entry.name).length === 0) {
         await using top = await open(`${root}/${folder}`, constants.O_DIRECTORY)
         await setAttributes(top, entry)
@@ -184,6 +192,21 @@ async function makeFolder(path: string, entry: TarEntry): Promise<boolean> {
   await handle.chown(entry.uid, entry.gid)
   await handle.chmod(entry.mode)
   return true
+}
+
+/** Sets the times of the folders that `next` is not in, and returns the others. */
+async function finishFolders(
+  root: string,
+  folder: string,
+  made: readonly TarEntry[],
+  next: TarEntry,
+): Promise<TarEntry[]> {
+  const path = namesOf(next.name).join('/')
+  const kept: TarEntry[] = []
+  for (const entry of made)
+    if (path.startsWith(`${namesOf(entry.name).join('/')}/`)) kept.push(entry)
+    else await setFolderTime(root, folder, entry)
+  return kept
 }
 
 /** The container or a later entry may have removed the folder, which is no error. */

@@ -51,6 +51,13 @@ test('a swarm without routes, or with a good one, has no problem', () => {
   expect([...examine({ services: [] }), ...examine({})]).toEqual([])
 })
 
+test('passwords that slow down each reload are a warning that names their service', () => {
+  const users = Array.from({ length: 80 }, (_, at) => `user=u${at}:$2y$10$${'a'.repeat(53)}`)
+  const services = [WEB, routedService('blog', `blog.test:80,http=only,${users}`)]
+
+  expect(judge({ services })).toEqual([expect.stringMatching(/5 s longer.* service blog .*htpasswd/)])
+})
+
 test("the API's host needs a certificate", () => {
   const routings = [{ ...emptyRouting, id: 'r', spec: { ...emptyRoutingSpec, apiHost: HOST } }]
   const on = (certificates: readonly HostCertificate[]): string => {

@@ -33,6 +33,7 @@ import {
   listNeededGrants,
   listNetworkGrants,
 } from '../model/access/grants.ts'
+import { checkHostWork } from '../model/access/host-work.ts'
 import { findSquatter, listOwners } from '../model/access/ownership.ts'
 import { checkOnlyPreviews } from '../model/access/previews-only.ts'
 import { checkQuota } from '../model/access/quota.ts'
@@ -146,6 +147,7 @@ export function handleRestricted(
     check(() => checkOnlyPreviews(caller, view, write.after))
   if (changesAny('services', 'nodes')) check(() => checkQuota(caller, view, write.after))
   check(() => checkShares(write, handled.changes))
+  check(() => checkHostWork(write, handled.changes))
   if (hasOwnSpecs(body)) check(() => checkBuildLabels(caller, view, listChanged(handled.changes)))
   refusals.throwAny()
   // A deployment also lists the services of others that restart because they depend on it.

@@ -115,6 +115,27 @@ test('requests during a round are combined in the next one', async () => {
   ])
 })
 
+test('tasks with many new networks take turns, so that another task waits for only one', async () => {
+  const kernel = new SimKernel()
+  const network = await open(kernel)
+  const names = ['abcde', 'fghij', 'klmno', 'z']
+  await network.setTables(
+    [...names.join('')].map((id) => table([2], id)),
+    'n1',
+  )
+  const attached: string[] = []
+
+  const attaching = names.map(async (name) => {
+    await network.attach(name, [...name].flatMap((id) => on(2, id)))
+    attached.push(name)
+  })
+  await network.detach('klmno')
+  await Promise.allSettled(attaching)
+
+  expect(attached.indexOf('z')).toBeLessThan(attached.indexOf('fghij'))
+  expect(network.findLink('klmno')).toBeUndefined()
+})
+
 test('a restarted daemon adopts links and remembers the pool', async () => {
   const kernel = new SimKernel()
   const before = await open(kernel)

@@ -42,6 +42,7 @@ import type { Lease } from '../../engine/runtime/network-plugins.ts'
 import type { BridgeAddresses, DesiredNetworks } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import { areAllInternal } from '../../rules/data/closed-network.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
@@ -134,6 +135,9 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   return network
 }
 
+/** Tasks that bring more new networks take turns, because all other changes wait for a round. */
+const NEW_NETWORKS_MAX = 4
+
 export class HostNetwork {
   /** A change takes effect with the next update of the kernel. */
   readonly shield: StoredShield
@@ -144,6 +148,9 @@ export class HostNetwork {
   readonly #lans: HostLans
   readonly #kernel: KernelCache
   readonly #runs: CoalescedRuns<readonly FailedChange[]> = new CoalescedRuns(() => this.#apply())
+  readonly #turns = new KeyedLock()
+  /** The tasks that wait for their turn to get many new networks. */
+  readonly #waiting = new Set<string>()
   #segments: readonly Segment[]
   /**
    * The latest description of the swarm's networks from a manager, or undefined if none has arrived
@@ -204,6 +211,22 @@ export class HostNetwork {
     taskId: string,
     networks: readonly ContainerInterface[] = [],
     isOnBridge: boolean = false,
+  ): Promise<Attached> {
+    const added = networks.filter(({ networkId }) =>
+      this.#segments.every((segment) => segment.networkId !== networkId),
+    )
+    if (added.length <= NEW_NETWORKS_MAX) return this.#attach(taskId, networks, isOnBridge)
+    this.#waiting.add(taskId)
+    return this.#turns.run('', () => {
+      if (this.#waiting.delete(taskId)) return this.#attach(taskId, networks, isOnBridge)
+      throw new SwarmError('aborted', `task ${taskId} has ended before it got its networks`)
+    })
+  }
+
+  async #attach(
+    taskId: string,
+    networks: readonly ContainerInterface[],
+    isOnBridge: boolean,
   ): Promise<Attached> {
     // A macvlan network's parent interface might have been created since the kernel state was
     // cached. If the interface is not in the cache, read the kernel again.
@@ -315,6 +338,7 @@ export class HostNetwork {
   }
 
   async detach(taskId: string): Promise<void> {
+    this.#waiting.delete(taskId)
     this.#links.delete(taskId)
     this.#live?.delete(taskId)
     throwFirst(await this.reconcile(), [namespaceName(this.#options.hash, taskId)])

@@ -141,7 +141,7 @@ function amountOf(task: TaskSpec | undefined, resource: Resource): number {
 }
 
 /** Returns how many tasks a service with this spec can run at the same time. */
-function countTasks(view: View, spec: ServiceSpec | undefined): number {
+export function countTasks(view: View, spec: ServiceSpec | undefined): number {
   return countTasksOfRun(view, spec) * (spec?.schedule?.overlap === 'allow' ? RUNS_AT_ONCE_MAX : 1)
 }
 
