@@ -166,7 +166,9 @@ async function keepBuilding(
     writeFileSync(join(folder, 'files.tgz'), Buffer.concat(thousands))
     writeFileSync(join(folder, 'Dockerfile'), `FROM scratch\nADD files.tgz /${count}/\n`)
     const { stdout, stderr, exitCode } = await neighbour(...toDeploy(file, 'built'))
-    if (isTooLong ? !`${stdout}${stderr}`.includes(`more than ${FILES_MAX} files`) : exitCode !== 0) {
+    if (
+      isTooLong ? !`${stdout}${stderr}`.includes(`more than ${FILES_MAX} files`) : exitCode !== 0
+    ) {
       process.stderr.write(`build ${count} has ended unexpectedly: ${stdout}${stderr}\n`)
       process.exitCode = 1
       break

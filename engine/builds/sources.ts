@@ -214,7 +214,11 @@ async function matchInTurn<T>(match: () => T): Promise<T> {
  * Returns the paths in `root` that match an absolute pattern, in alphabetical order. Links are
  * followed only before the first wildcard.
  */
-async function listMatches(root: string, pattern: string, count: FileCount): Promise<readonly string[]> {
+async function listMatches(
+  root: string,
+  pattern: string,
+  count: FileCount,
+): Promise<readonly string[]> {
   const parts = pattern.split('/')
   const first = parts.findIndex((part) => WILDCARD.test(part))
   const start = parts.slice(0, first).join('/')

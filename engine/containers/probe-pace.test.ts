@@ -21,7 +21,10 @@ test.each([
   expect(count(containers, pauseMs)).toBe(checks)
 })
 
-test.each([1, 50])('%i containers with an interval of 1 ms share the quick checks', (containers) => {
-  expect(count(containers, 1)).toBeGreaterThanOrEqual(Math.max(100, 10 * containers))
-  expect(count(containers, 1)).toBeLessThanOrEqual(130 + 11 * containers)
-})
+test.each([1, 50])(
+  '%i containers with an interval of 1 ms share the quick checks',
+  (containers) => {
+    expect(count(containers, 1)).toBeGreaterThanOrEqual(Math.max(100, 10 * containers))
+    expect(count(containers, 1)).toBeLessThanOrEqual(130 + 11 * containers)
+  },
+)

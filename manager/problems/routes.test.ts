@@ -55,7 +55,9 @@ test('passwords that slow down each reload are a warning that names their servic
   const users = Array.from({ length: 80 }, (_, at) => `user=u${at}:$2y$10$${'a'.repeat(53)}`)
   const services = [WEB, routedService('blog', `blog.test:80,http=only,${users}`)]
 
-  expect(judge({ services })).toEqual([expect.stringMatching(/5 s longer.* service blog .*htpasswd/)])
+  expect(judge({ services })).toEqual([
+    expect.stringMatching(/5 s longer.* service blog .*htpasswd/),
+  ])
 })
 
 test("the API's host needs a certificate", () => {

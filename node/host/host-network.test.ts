@@ -126,7 +126,10 @@ test('tasks with many new networks take turns, so that another task waits for on
   const attached: string[] = []
 
   const attaching = names.map(async (name) => {
-    await network.attach(name, [...name].flatMap((id) => on(2, id)))
+    await network.attach(
+      name,
+      [...name].flatMap((id) => on(2, id)),
+    )
     attached.push(name)
   })
   await network.detach('klmno')

@@ -21,7 +21,12 @@ test.each([
   ['slow passwords', [`a.test:80,${users(16)}`], 0, true],
   ['slow passwords on two routes', [`a.test:80,${users(8)}`, `b.test:80,${users(9)}`], 0, true],
   ['the same passwords on many routes', list(50, (at) => `r${at}.test:80,${users(15)}`), 0, false],
-  ['many passwords of htpasswd', list(4, (at) => `r${at}.test:80,${users(99 + at, '05')}`), 0, false],
+  [
+    'many passwords of htpasswd',
+    list(4, (at) => `r${at}.test:80,${users(99 + at, '05')}`),
+    0,
+    false,
+  ],
   ['prefixes', list(100, (at) => `r${at}.test:80,${list(199, (n) => `strip=/${n}`)}`), 0, true],
   ['many routes with many tasks', list(100, (at) => `r${at}.test:80`), 110, true],
   ['one route with many tasks', ['a.test:80'], 110, false],
@@ -54,12 +59,22 @@ test('a service of a scope joins at most 16 networks, unless it has more already
   const world = new TokenWorld()
   const ask = await open(world)
   for (let at = 0; at < 18; at++)
-    await world.succeed('POST /networks/create', { ...inStack('shop', `n${at}`), Driver: 'overlay' })
+    await world.succeed('POST /networks/create', {
+      ...inStack('shop', `n${at}`),
+      Driver: 'overlay',
+    })
   const joined = (name: string, count: number): object =>
-    specOf('shop', name, {}, { Networks: list(count, (at) => `shop_n${at}`).map((Target) => ({ Target })) })
+    specOf(
+      'shop',
+      name,
+      {},
+      { Networks: list(count, (at) => `shop_n${at}`).map((Target) => ({ Target })) },
+    )
   await world.succeed('POST /services/create', joined('old', 18))
 
   expect((await ask('POST /services/create', joined('a', 16))).status).toBe(201)
-  expect((await ask('POST /services/create', joined('b', 17))).text).toContain('at most 16 networks')
+  expect((await ask('POST /services/create', joined('b', 17))).text).toContain(
+    'at most 16 networks',
+  )
   expect((await world.update(ask, '/services/shop_old', joined('old', 17))).status).toBe(200)
 })

@@ -47,6 +47,7 @@ import {
 } from '../problem.ts'
 import { countReplicas } from '../task-failures.ts'
 import { checkFailure, keyOfFailure } from './failures.ts'
+import { checkReloadTime } from './reload-time.ts'
 
 /** A router starts, and a new task joins the ingress network, within this time. */
 const DELAY_MS = 15_000
@@ -79,6 +80,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
     ...checkCertificates(view, statuses, hasNoRouter, wallMs),
     ...checkDemand(view, wallMs),
     ...(statuses.length > 0 ? checkRouterCount(view) : []),
+    ...checkReloadTime(view),
     ...ofTasks,
     ...checkLogins(view, statuses),
     ...checkPreviewTokens(view),

@@ -39,7 +39,8 @@ export class MasterSocket {
       const processes = await this.#findStarted(answer)
       if (processes !== undefined && processes.reloads >= reloads) return processes
       // The master closes its socket while it reads the files. A worker does not outlive it.
-      const isReading = answer === undefined && (await this.tellDirectly(['show version']))[0] !== ''
+      const isReading =
+        answer === undefined && (await this.tellDirectly(['show version']))[0] !== ''
       if (answer !== undefined || isReading) openMs = performance.now()
       if (isReading) sinceMs = openMs
       if (openMs - sinceMs > ANSWER_TIMEOUT_MS) throw newSilence()
