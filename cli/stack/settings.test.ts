@@ -36,6 +36,7 @@ const SERVICE: readonly Row[] = [
   ['replicas 2', 'deploy.replicas', 2],
   ['autoscale max=3,cpu=1', 'x-tsswarm.autoscale', { max: 3, cpu: 1 }, LABELS],
   ['follow tag', 'x-tsswarm.follow', 'tag', LABELS],
+  ['public-ports 5432', 'x-tsswarm.public_ports', [5432], LABELS],
   ['route-add a.example.com:80', 'x-tsswarm.routes', ['a.example.com:80'], LABELS],
   ['replicas-max-per-node 2', 'deploy.placement.max_replicas_per_node', 2],
   ['constraint-add node.role==worker', 'deploy.placement.constraints', ['node.role==worker']],
