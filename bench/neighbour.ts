@@ -27,13 +27,13 @@ import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../manager/model/access/shares.ts'
 import { PORTS_MAX } from '../manager/model/claims/port-checks.ts'
 import { estimateRouterMs } from '../manager/model/routes/router-work.ts'
 import { SERVICE_ROUTES_MAX } from '../rules/routes/route.ts'
-import { type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
+import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
 import { route } from '../test/route-world.ts'
 import { medianOf, printFigures } from './report.ts'
 
 const CLUSTER = 7
 const FACTOR_MAX = 2
-const WAIT_MS = 300_000
+const WAIT_MS = 120_000
 const REQUEST_MS = 50
 const ANSWER_MS = 10_000
 /** Only a quota limits the tasks, so their number is a choice. */
@@ -42,13 +42,16 @@ const SITE = 'shop.test'
 const COMMON = { image: IMAGE, stop_grace_period: '0s' }
 const IDLE = { ...COMMON, deploy: { replicas: 0 } }
 
+/** The seconds until the router serves the new option, and until the command has ended too. */
+type Times = { readonly route: number; readonly whole: number }
+
 /** Runs the command with the neighbour's token. */
 type Neighbour = (...args: readonly string[]) => ReturnType<typeof tsswarm>
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
-    options: { rounds: { type: 'string', default: '3' } },
+    options: { rounds: { type: 'string', default: '2' } },
   })
   if (!usesContainers) throw new Error('containers need root on Linux')
   const cluster = await openCluster(CLUSTER, { hosts: 1, managers: 1 })
@@ -59,46 +62,52 @@ export async function run(args: readonly string[]): Promise<void> {
     const token = (await mustTsswarm(host, 'token', 'create', 'other', ...scope)).trim()
     const neighbour: Neighbour = (...words) => tsswarm(host, words, { TSSWARM_TOKEN: token })
     let version = 0
-    const measure = async (): Promise<readonly number[]> => {
-      const seconds: number[] = []
-      while (seconds.length < Number(values.rounds))
-        seconds.push(await deployShop(cluster, String(++version)))
-      return seconds
+    const measure = async (count: number): Promise<readonly Times[]> => {
+      const times: Times[] = []
+      while (times.length < count) times.push(await deployShop(cluster, String(++version)))
+      return times
     }
-    await deployShop(cluster, '0')
+    await deployShop(cluster, '0', BRIEF_WATCH)
     const visits = visit(cluster, ended.signal)
-    const usual = await measure()
+    const usual = await measure(Math.ceil(Number(values.rounds) / 2))
     await storeRoutes(cluster, neighbour)
     await storeNetworks(cluster, neighbour)
     const builds = keepBuilding(cluster, neighbour, ended.signal)
-    const beside = await measure()
+    const beside = await measure(Number(values.rounds))
     ended.abort()
     const [{ sent, failed }, count] = await Promise.all([visits, builds])
-    const allowed = FACTOR_MAX * medianOf(usual)
+    const allowed = FACTOR_MAX * medianOf(usual.map(({ whole }) => whole))
+    const wholes = beside.map(({ whole }) => whole)
     printFigures(`${failed} of ${sent} requests failed, and the neighbour ran ${count} builds`, [
-      { name: 'a deployment alone', unit: 's', samples: usual },
-      { name: 'beside the neighbour', unit: 's', samples: beside, reference: allowed },
+      { name: 'a deployment, alone', unit: 's', samples: usual.map(({ whole }) => whole) },
+      { name: 'beside the neighbour', unit: 's', samples: wholes, reference: allowed },
+      { name: 'its changed route, alone', unit: 's', samples: usual.map(({ route }) => route) },
+      { name: 'beside the neighbour', unit: 's', samples: beside.map(({ route }) => route) },
     ])
-    if (failed > 0 || Math.max(...beside) > allowed) process.exitCode = 1
+    if (failed > 0 || Math.max(...wholes) > allowed) process.exitCode = 1
   } finally {
     ended.abort()
     cluster.close()
   }
 }
 
-/** Returns the seconds until the command has ended and the route has its new option. */
-async function deployShop(cluster: Cluster, version: string): Promise<number> {
+async function deployShop(cluster: Cluster, version: string, deploy: object = {}): Promise<Times> {
   const routes = [`${SITE}:80,http=only,response-header=version:${version}`]
-  const web = { ...COMMON, environment: { VERSION: version }, 'x-tsswarm': { routes } }
+  const web = { ...COMMON, deploy, environment: { VERSION: version }, 'x-tsswarm': { routes } }
   const file = writeStack(cluster, 'shop', { services: { web } })
   const sinceMs = performance.now()
-  await mustTsswarm(cluster.host(1), 'stack', 'deploy', '-c', file, 'shop')
-  await waitFor('the changed route', WAIT_MS, async () => {
-    return (await ask(cluster, SITE))?.headers['version'] === version || undefined
-  })
-  const seconds = (performance.now() - sinceMs) / 1_000
-  process.stderr.write(`deployment ${version}: ${seconds.toFixed(1)} s\n`)
-  return seconds
+  const getSeconds = (): number => (performance.now() - sinceMs) / 1_000
+  const [route] = await Promise.all([
+    waitFor('the changed route', WAIT_MS, async () =>
+      (await ask(cluster, SITE))?.headers['version'] === version ? getSeconds() : undefined,
+    ),
+    mustTsswarm(cluster.host(1), 'stack', 'deploy', '-c', file, 'shop'),
+  ])
+  const whole = getSeconds()
+  process.stderr.write(
+    `deployment ${version}: ${whole.toFixed(1)} s, route ${route.toFixed(1)} s\n`,
+  )
+  return { route, whole }
 }
 
 /**
@@ -118,7 +127,8 @@ async function storeRoutes(cluster: Cluster, neighbour: Neighbour): Promise<void
       services: { web: { ...IDLE, 'x-tsswarm': { routes: some } } },
     })
   }
-  const locked = `locked.test:80,http=allow,${list(users, user)}`.replaceAll('$', '$$$$')
+  // A route without tasks would hold the request, but a redirect asks for its password at once.
+  const locked = `locked.test,http=allow,redirect-to=/,${list(users, user)}`.replaceAll('$', '$$$$')
   await store(cluster, neighbour, 'locked', {
     services: { web: { ...IDLE, 'x-tsswarm': { routes: [locked] } } },
   })
