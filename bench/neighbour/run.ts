@@ -19,17 +19,17 @@ import {
   tsswarm,
   usesContainers,
   waitFor,
-} from '../deploy/quickstart/cluster.ts'
-import { FILES_MAX } from '../engine/builds/file-count.ts'
-import { writeTar } from '../lib/io/tar.ts'
-import { ROUTER_MS_MAX, SERVICE_NETWORKS_MAX } from '../manager/model/access/host-work.ts'
-import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../manager/model/access/shares.ts'
-import { PORTS_MAX } from '../manager/model/claims/port-checks.ts'
-import { estimateRouterMs } from '../manager/model/routes/router-work.ts'
-import { SERVICE_ROUTES_MAX } from '../rules/routes/route.ts'
-import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
-import { route } from '../test/route-world.ts'
-import { medianOf, printFigures } from './report.ts'
+} from '../../deploy/quickstart/cluster.ts'
+import { FILES_MAX } from '../../engine/builds/file-count.ts'
+import { writeTar } from '../../lib/io/tar.ts'
+import { ROUTER_MS_MAX, SERVICE_NETWORKS_MAX } from '../../manager/model/access/host-work.ts'
+import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../../manager/model/access/shares.ts'
+import { PORTS_MAX } from '../../manager/model/claims/port-checks.ts'
+import { estimateRouterMs } from '../../manager/model/routes/router-work.ts'
+import { SERVICE_ROUTES_MAX } from '../../rules/routes/route.ts'
+import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from '../../test/e2e/cluster.ts'
+import { route } from '../../test/route-world.ts'
+import { medianOf, printFigures } from '../report.ts'
 
 const CLUSTER = 7
 const FACTOR_MAX = 2
