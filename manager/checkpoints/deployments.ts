@@ -21,7 +21,8 @@ import {
 } from '../model/checkpoints/sets.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
-import { newDirtyTest } from '../model/outdated-task.ts'
+import { hasStarted } from '../model/mounts/host-folders.ts'
+import { isSameProgram, newDirtyTest } from '../model/outdated-task.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import {
   awaitsCheckpoint,
@@ -87,7 +88,7 @@ export function withCheckpoints(
   const isOfSeries = (volume: SwarmVolume): boolean =>
     body?.kind !== 'stackDeploy' && isDeploying(volume, context.now)
   const isNew = cause === 'deployment' && !volumes.every(isOfSeries)
-  const isRepair = isBackToGood(view, body, context)
+  const isRepair = isBackToGood(view, body, context) && !startsUntried(view, draft.view, body)
   const occasion = { cause, isNew, isRepair, joinsWait: isAnyWaiting(view, renewed) }
   const wished = [...Map.groupBy(volumes, getSetKey)]
     .flatMap(([key, set]) => withWishes(view, key, set, occasion, context))
@@ -154,6 +155,18 @@ function isBackToGood(view: View, body: WriteRequest['body'], { author }: Handle
   const { name, revision } = body.stackRollback
   const target = listRevisions(view, name).find((each) => each.revision === revision)
   return target?.verification?.state !== 'failed'
+}
+
+/** A revision can have specs that were replaced while they still waited for their own point. */
+function startsUntried(before: View, after: View, body: WriteRequest['body']): boolean {
+  const stack = body?.kind === 'stackRollback' ? body.stackRollback.name : ''
+  const hasRun = (service: Service): boolean =>
+    [...before.tasks.by('service', service.id)].some(
+      (task) => hasStarted(task) && isSameProgram(task, service),
+    )
+  return listStackServices(after, stack).some(
+    (each) => awaitsCheckpoint(before.services.get(each.id)) && !hasRun(each),
+  )
 }
 
 /** Returns the services that a request is about, whether it changes them or not. */

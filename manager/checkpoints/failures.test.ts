@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
-import { emptyStackRollback } from '../../proto/gen/control.ts'
+import { emptyStackRemove, emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
 import { getScheduleStatus } from '../model/schedules/runs.ts'
@@ -202,6 +202,21 @@ test('the automatic rollback to the last good version needs no point', () => {
   swarm.pass(2 * MINUTE_MS)
 
   expect(swarm.starts.at(-1)).toBe('db v1 on v2')
+})
+
+test('the automatic rollback to a version that has never run needs a point', () => {
+  const swarm = spoil(open())
+  swarm.send({ kind: 'stackRemove', stackRemove: { ...emptyStackRemove, name: 'shop' } })
+  swarm.pass(MINUTE_MS)
+  swarm.slow.add('prepare')
+  swarm.deploy('v2')
+  swarm.updateImage('v3')
+  swarm.deploy('v4')
+  swarm.slow.clear()
+
+  swarm.pass(HOUR_MS)
+
+  expect([swarm.service('shop_db').spec?.task?.container?.image, swarm.starts]).toEqual(['v3', []])
 })
 
 test('a scheduled run fails with the cause, and neither blocks the next one nor a run with the flag', () => {
