@@ -110,6 +110,7 @@ export class Auditor {
       ...(losses.length > 0 && { AcceptedLosses: losses }),
       ...(path.startsWith('/tsswarm/v1/tokens') && describeQuota(ask.body)),
       ...(DEPLOYMENT.test(path) && describePreview(ask.body)),
+      ...(path.endsWith('/volumes/:name/restore') && describeRestore(ask.body)),
       ...(typeof program === 'string' && {
         Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',
       }),
@@ -192,6 +193,12 @@ function isPlan({ request, route }: Attempt): boolean {
   return (
     route?.operation?.query?.entries['plan'] !== undefined && isSet(parseQuery(request.url), 'plan')
   )
+}
+
+function describeRestore(body: unknown): PreviewDetails {
+  const given = findMember(body, 'DataFrom')
+  const stacks = Array.isArray(given) ? given.filter((each) => typeof each === 'string') : []
+  return stacks.length > 0 ? { DataFrom: stacks.join(', ').slice(0, TEXT_LENGTH_MAX) } : {}
 }
 
 function describePreview(body: unknown): PreviewDetails {

@@ -44,7 +44,7 @@ function listOpenPorts(view: View, spec: Service['spec']): readonly string[] {
   const guarded = { ...site, ports: [], publicPorts: [], routes: site.routes.filter(hasGuard) }
   return listOpenings([guarded], [{ ...guarded, ports: site.ports }])
     .filter((opening) => opening.kind === 'wider')
-    .filter(({ was, is }) => [0, is.route.port].includes(was.route.port))
+    .filter(({ was, is }) => is.protocol === 'tcp' && [0, is.route.port].includes(was.route.port))
     .map(
       ({ was, is }) =>
         `${site.service} also publishes its port ${is.route.port}, where the guards of ${was.name} do not apply: remove the published port`,

@@ -170,6 +170,11 @@ const restoreCommand: CommandSpec = {
     { flags: '--node <NODE>', help: 'Node that becomes the home' },
     { flags: '--replace', help: 'Restore into a volume that has data, and keep that data aside' },
     { flags: '--allow-inconsistent', help: 'Accept files that were changing during the backup' },
+    {
+      flags: '--data-from <STACK>',
+      help: "Accept a backup of a preview's copy of this stack's data, and keep it private",
+      isList: true,
+    },
     YES_FLAG,
     ...WAIT_FLAGS,
   ],

@@ -10,7 +10,7 @@ import { CliSwarm } from '../../test/cli-world.ts'
 import { inStack, TokenWorld } from '../../test/token-world.ts'
 import { backupTo } from '../../test/volume-swarm.ts'
 
-const OWNER = { swarmId: 'theirs', volumeId: 'v9', series: 0, isContinued: false }
+const OWNER = { swarmId: 'theirs', volumeId: 'v9', series: 0, isContinued: false, copiedFrom: [] }
 const MARKS = { owner: OWNER, method: 'live', isEmpty: false, stack: undefined } as const
 const BACKUPS = [
   { id: 'aaaa1111', wallMs: WALL_MS - 7_200_000, bytes: 0, marks: undefined },

@@ -52,6 +52,7 @@ export async function restore(given: Invocation): Promise<void> {
       Node: readName(flags.text('node'), '--node'),
       Replace: mayReplace(given, name),
       AllowInconsistent: flags.has('allow-inconsistent') || undefined,
+      DataFrom: flags.isGiven('data-from') ? flags.list('data-from') : undefined,
     },
   })
 }
@@ -60,7 +61,7 @@ async function restoreAt(given: Invocation, source: string, name: string): Promi
   const { flags, world } = given
   const subject = { kind: 'volume', name: source } as const
   const others = ['from', 'password-secret', 'credentials-secret', 'backup', 'allow-inconsistent']
-  const clash = [...others, ...(name === source ? ['node'] : [])].find(flags.isGiven)
+  const clash = [...others, 'data-from', ...(name === source ? ['node'] : [])].find(flags.isGiven)
   if (clash !== undefined) throw usageError(`--at cannot be combined with --${clash}`)
   if (name === source && !mayReplace(given, name))
     throw usageError(

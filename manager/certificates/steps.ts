@@ -18,6 +18,7 @@ import {
   newCertificateFinder,
 } from '../model/routes/certificates.ts'
 import { findDemand } from '../model/routes/on-demand.ts'
+import { listOrderingTokens } from '../model/routes/order-shares.ts'
 import { findRouting } from '../model/routes/routes.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
@@ -107,12 +108,17 @@ function planAcme(view: View, certificate: HostCertificate): Plan {
   const accountMs = getRetryMs(account.failure, changedMs)
   const registration = { key, dueMs: accountMs, begin: (at: Attempt) => register(at, authority) }
   if (account.url === '') return registration
-  const plan = planOrder(certificate, authority, retryMs)
+  const plan = planOrder(view, certificate, authority, retryMs)
   // A contact that the authority refuses must not hold up a renewal.
   return account.email !== spec.email && accountMs <= plan.dueMs ? registration : plan
 }
 
-function planOrder(certificate: HostCertificate, authority: Authority, retryMs: number): Plan {
+function planOrder(
+  view: View,
+  certificate: HostCertificate,
+  authority: Authority,
+  retryMs: number,
+): Plan {
   const { issued, order } = certificate
   const { directory } = authority.spec
   if (order !== undefined && order.directory !== directory)
@@ -124,7 +130,11 @@ function planOrder(certificate: HostCertificate, authority: Authority, retryMs: 
     current?.renewMs ?? 0,
     retryMs,
     getNextValidationMs(certificate),
-    getNextOrderMs(authority.account, issued !== undefined),
+    getNextOrderMs(
+      authority.account,
+      issued !== undefined,
+      listOrderingTokens(view, certificate.name),
+    ),
   )
   if (current === undefined || current.askMs === 0 || dueMs <= current.askMs)
     return { dueMs, begin: (attempt) => beginOrder(attempt, authority) }

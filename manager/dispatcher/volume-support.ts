@@ -8,6 +8,7 @@ const COPIES_BYTES_MAX = 300_000
 const FILLING_MAX = 50
 const LATE_MAX = 200
 const SOURCES_MAX = 200
+const SOURCES_LENGTH_MAX = 500
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
 export function toStoredSupport(support: VolumeSupport): VolumeSupport {
@@ -25,7 +26,12 @@ export function toStoredSupport(support: VolumeSupport): VolumeSupport {
   )
   const copySources = new Map(
     [...support.copySources]
-      .filter(([name, source]) => VOLUME_NAME.test(name) && STACK_NAME.test(source))
+      .filter(
+        ([name, sources]) =>
+          VOLUME_NAME.test(name) &&
+          sources.length <= SOURCES_LENGTH_MAX &&
+          sources.split(',').every((each) => STACK_NAME.test(each)),
+      )
       .slice(0, SOURCES_MAX),
   )
   return { ...support, volumes, copies, isPartial, filling, lateSyncs, copySources }

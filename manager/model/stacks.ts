@@ -48,7 +48,7 @@ export function listTombstones(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter(isTombstone)
 }
 
-/** The maximum number of removed stacks whose last revision number stays in the store. */
+/** How many removed stacks of each token keep their last revision number in the store. */
 const TOMBSTONES_MAX = 500
 /** These two keep a tombstone small. */
 const SUBPATHS_MAX = 50
@@ -56,7 +56,7 @@ const SUBPATH_LENGTH_MAX = 300
 
 /**
  * Returns the changes that delete a stack's revision history once the stack has no services left. A
- * tombstone is kept to record the last revision number. If there are too many tombstones, the
+ * tombstone is kept to record the last revision number. If one token has too many tombstones, its
  * oldest are deleted.
  */
 export function endRevisions(view: View, name: string): readonly Change[] {
@@ -65,7 +65,10 @@ export function endRevisions(view: View, name: string): readonly Change[] {
   const ended = [...view.stacks.list()]
     .filter((stack) => isTombstone(stack) && stack.name !== name)
     .sort((left, right) => (left.meta?.updatedMs ?? 0) - (right.meta?.updatedMs ?? 0))
-  const surplus = ended.slice(0, Math.max(0, ended.length + 1 - TOMBSTONES_MAX))
+  const surplus = [
+    ...Map.groupBy([...ended, newest], (each) => nameAuthor(view, each)).values(),
+  ].flatMap((group) => group.slice(0, -TOMBSTONES_MAX))
+  const ofWorkload = newest.specAuthors[0]?.ofWorkload.slice(0, 1) ?? []
   return [
     {
       kind: 'update',
@@ -74,7 +77,7 @@ export function endRevisions(view: View, name: string): readonly Change[] {
         ...newest,
         services: [],
         specVersions: [],
-        specAuthors: [],
+        specAuthors: [{ ofWorkload, ofNames: [] }],
         sparedTasks: new Map(),
         history: [],
         files: [],
@@ -83,6 +86,12 @@ export function endRevisions(view: View, name: string): readonly Change[] {
     },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ]
+}
+
+/** All administrators count as one author, and so do all removed tokens. */
+function nameAuthor(view: View, { specAuthors }: Stack): string {
+  const tokenId = specAuthors[0]?.ofWorkload[0]?.tokenId ?? ''
+  return tokenId === '' || view.tokens.get(tokenId) !== undefined ? tokenId : 'removed'
 }
 
 function listStored(view: View, name: string): readonly Stack[] {

@@ -56,7 +56,7 @@ function newSealedVolume(
     ...(mount?.volumeLabels ?? scope),
     [PREVIEW_LABEL, preview.id],
     [SEALED_LABEL, dataId],
-    [COPY_LABEL, source],
+    [COPY_LABEL, [source, ...earlierSources].join()],
   ])
   const mark = { source, earlierSources, passwordHash, isPublic }
   const previewCopy = { ...mark, dataId, labels, isReleased: false }

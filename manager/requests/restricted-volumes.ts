@@ -62,7 +62,12 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
   if (action?.kind === 'backup')
     checkBackup(view, caller, reach, { was, is: action.backup.settings ?? was })
   if (action?.kind === 'restore') {
-    const { sourceName, destination } = action.restore
+    const { sourceName, destination, dataFrom } = action.restore
+    checkGrants(
+      caller,
+      dataFrom.map((stack) => `data-from=${stack}`),
+      'restore copied data',
+    )
     const [source] = checkReachable(view, caller, sourceName).volumes
     if (!isEqual(destination, source?.settings?.backup?.destination))
       checkGrants(caller, listDestinationGrants(view, caller, destination), 'read backups there')

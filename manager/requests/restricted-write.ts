@@ -458,7 +458,7 @@ function checkObject(
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
   // A stack revision without services is a tombstone for a removed stack. Removing a stack can
-  // evict the oldest tombstones, even those of other users. Skip the access check for tombstones,
+  // evict the oldest tombstones, also those of removed tokens. Skip the access check for tombstones,
   // or it would refuse that removal.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)

@@ -20,6 +20,7 @@ import { getRouteKey } from '../../rules/routes/route.ts'
 import { parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
 import { getDataPathAddr, nameOfNode } from '../model/node.ts'
 import { findAccount, getNextOrderMs, ORDERS_PERIOD_MS } from '../model/routes/acme.ts'
+import { listOrderingTokens } from '../model/routes/order-shares.ts'
 import {
   findRouting,
   getRoutingSpec,
@@ -166,12 +167,21 @@ function putCertificate(
 }
 
 /** Counts an order in the same log entry that begins it, so that no leader can miss it. */
-function countOrder(view: View, { issued }: HostCertificate, context: HandlerContext): Change {
+function countOrder(
+  view: View,
+  { name, issued }: HostCertificate,
+  context: HandlerContext,
+): Change {
   const [routing, account, { wallMs }] = [findRouting(view), findAccount(view), context]
-  if (!routing || !account || wallMs < getNextOrderMs(account, issued !== undefined))
+  const tokenIds = listOrderingTokens(view, name)
+  if (!routing || !account || wallMs < getNextOrderMs(account, issued !== undefined, tokenIds))
     throw refusal('the account may not begin an order now', 'failed-precondition')
   const orderedMs = [...account.orderedMs.filter((ms) => ms + ORDERS_PERIOD_MS > wallMs), wallMs]
-  return putRouting(view, { ...routing, account: { ...account, orderedMs } }, context)
+  const tokenOrders = [
+    ...account.tokenOrders.filter((each) => each.wallMs + ORDERS_PERIOD_MS > wallMs),
+    ...tokenIds.map((tokenId) => ({ tokenId, wallMs })),
+  ]
+  return putRouting(view, { ...routing, account: { ...account, orderedMs, tokenOrders } }, context)
 }
 
 function requireCurrent(stored: Pick<Routing, 'meta'> | undefined, version: number): void {

@@ -21,7 +21,7 @@ import {
   findRouterPort,
   newNeighbourFinder,
 } from '../model/routes/claims.ts'
-import { findLoginBypass } from '../model/routes/logins.ts'
+import { findLoginBypass } from '../model/routes/login-bypass.ts'
 import {
   getRoutingSpec,
   listRoutedServices,

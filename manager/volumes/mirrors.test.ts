@@ -3,6 +3,8 @@
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { emptyVolumeOrder, type LinkFault } from '../../proto/gen/volumes.ts'
@@ -381,4 +383,28 @@ test('the copy from before a conversion stays until the mirror is whole', () => 
   swarm.pass(MINUTE_MS)
 
   expect(swarm.volume().copies).toEqual([])
+})
+
+test("a scope gets half of a node's mirrors, also for the volumes of one task", () => {
+  const swarm = new VolumeSwarm({
+    nodes: ['n1', 'n2'].map((id) => volumeNode(id, { mirrors: true })),
+    tokens: [{ ...emptyToken, id: 'ci', name: 'ci', role: 'deploy', stacks: ['blog'] }],
+  })
+  const create = (stack: string, length: number): void => {
+    const annotations = { name: `${stack}_db`, labels: new Map([[STACK_LABEL, stack]]) }
+    const mounts = Array.from({ length }, (_, at) => `${stack}_${at}`)
+    swarm.setAvailability('n2', 'pause')
+    swarm.create(annotations.name, { settings, mounts, spec: { annotations } })
+    swarm.setAvailability('n2', 'active')
+    swarm.pass(MINUTE_MS)
+  }
+
+  create('blog', 27)
+  create('shop', 1)
+
+  const left = [...swarm.view.volumes.list()].filter(({ mirror }) => mirror === undefined)
+  expect(left.map(({ hindrance }) => hindrance)).toEqual(
+    Array(2).fill(expect.stringContaining('its share')),
+  )
+  expect(describeSides(swarm, 'shop_0')).toBe('n1 n2 complete')
 })

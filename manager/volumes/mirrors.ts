@@ -9,6 +9,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import type { KeptCopy, Standby, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { emptyStandby, emptyVolumeMirror } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT, wantsMirror } from '../../rules/volume-settings.ts'
+import { countMirrorsLeft } from '../model/access/mirror-shares.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { hasDifference } from '../model/damage/difference.ts'
 import { isNodeReady } from '../model/node.ts'
@@ -46,6 +47,14 @@ export const chooseMirror: Step = (round, volume) => {
     return mirror && !mirror.link ? { volumes: [{ ...volume, mirror: undefined }] } : {}
   const next = mirror?.link ? undefined : findReplacementMirror(round, volume)
   const node = next ?? view.nodes.get(mirror?.nodeId ?? '')
+  const isUsedUp = (each: Node): boolean =>
+    isFit(view, volume, each) && countMirrorsLeft(view, volume, each.id) <= 0
+  if (node === undefined && [...view.nodes.list()].some(isUsedUp))
+    return {
+      hindrance:
+        "it has no mirror, because the scope of its token has used up its share of a node's mirrors: add a node, or end the mirror of another volume",
+      nextMs: now + MINUTE_MS,
+    }
   if (node === undefined)
     return {
       hindrance: `it has no mirror, because ${findMirrorObstacle(view, volume.nodeId) ?? 'no other active node can run its tasks: check their constraints'}`,
@@ -86,7 +95,8 @@ export function findReplacementMirror(
   const [first] = group.toSorted((a, b) => (a.id < b.id ? -1 : 1))
   if (first !== undefined && first.id !== volume.id) {
     const nodeId = first.mirror?.nodeId ?? ''
-    return nodeId === mirror?.nodeId ? undefined : view.nodes.get(nodeId)
+    const stays = nodeId === mirror?.nodeId || countMirrorsLeft(view, volume, nodeId) <= 0
+    return stays ? undefined : view.nodes.get(nodeId)
   }
   const present = view.nodes.get(mirror?.nodeId ?? '')
   const unfitSinceMs = Math.min(
@@ -103,11 +113,13 @@ export function findReplacementMirror(
   const isCandidate = (node: Node): boolean =>
     node.id !== present?.id &&
     isFit(view, volume, node) &&
+    countMirrorsLeft(view, volume, node.id) > 0 &&
     (!isPicky || isBetter(view, group, node))
   const mirrorIds = [...view.volumes.list()].map((each) => each.mirror?.nodeId)
   const [best] = sortByRank([...view.nodes.list()].filter(isCandidate), (node) => [
     Number(failures.some(({ nodeId }) => nodeId === node.id)),
     Number(!hasRoom([volume], node)),
+    Number(countMirrorsLeft(view, volume, node.id) < listHomeGroup(view, volume).length),
     Number(findUnfitness(view, [volume], node) !== undefined),
     [...view.volumes.by('home', node.id)].length + mirrorIds.filter((id) => id === node.id).length,
   ])

@@ -28,6 +28,7 @@ const restore = (part: Partial<VolumeRestore>): Action => ({
     destination: backupTo().destination,
     snapshot: '',
     allowInconsistent: false,
+    dataFrom: [],
     untilWallMs: 0,
     checkpointId: '',
     nodeId: '',

@@ -4,6 +4,7 @@
  */
 
 import { formatBytes } from '../../lib/amount.ts'
+import { STACK_NAME } from '../../lib/docker/names.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { emptyBackupPart } from '../../proto/gen/backups.ts'
@@ -85,6 +86,7 @@ import { storeVolume } from './transitions.ts'
 
 /** The id of a backup, or enough of its beginning. */
 const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
+const DATA_FROM_MAX = 20
 
 export const handleVolumeChange: Handle<VolumeChange> = (view, request, context) => {
   const { name, version } = request
@@ -369,6 +371,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   refuseBusy(volume)
   refuseIf(findMissingSecret(view, listSecretNames(destination)))
   refuseExisting(volume, replace)
+  checkDataFrom(request)
   const nodes =
     request.nodeId === '' ? listRestoreNodes(view, volume, source) : [getNode(view, request.nodeId)]
   const target = chooseRestoreNode(view, volume, nodes)
@@ -388,7 +391,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const
   const begun = beginOperation(
     moment,
-    [withMarkOf(view, { ...volume, labels, needsRestore: volume.nodeId === '' }, sourceName)],
+    [withMarkOf(view, { ...volume, labels, needsRestore: volume.nodeId === '' }, request)],
     () => ({ ...plan, backup, sourceName, snapshot, terms }),
   )
   return store(view, begun, [
@@ -407,6 +410,7 @@ function copyCheckpoint(moment: Moment, volume: SwarmVolume, request: VolumeRest
     throw refusal('name a checkpoint or a backup, not both')
   refuseBusy(volume)
   refuseExisting(volume, replace)
+  checkDataFrom(request)
   const point = findPointById(source, checkpointId)
   if (point === undefined) refuseIf(`volume ${sourceName} has no checkpoint ${checkpointId}`)
   const wanted = nodeId === '' ? undefined : getNode(view, nodeId).id
@@ -416,10 +420,17 @@ function copyCheckpoint(moment: Moment, volume: SwarmVolume, request: VolumeRest
   const labels = volume.labels.size > 0 ? volume.labels : source.labels
   const begun = beginOperation(
     moment,
-    [withMarkOf(view, { ...volume, labels, needsRestore: !volume.nodeId }, sourceName)],
+    [withMarkOf(view, { ...volume, labels, needsRestore: !volume.nodeId }, request)],
     () => plan,
   )
   return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])
+}
+
+function checkDataFrom({ dataFrom }: VolumeRestore): void {
+  if (dataFrom.length > DATA_FROM_MAX)
+    throw refusal(`--data-from may name at most ${DATA_FROM_MAX} stacks, not ${dataFrom.length}`)
+  for (const stack of dataFrom)
+    if (!STACK_NAME.test(stack)) throw refusal(`"${stack}" is not the name of a stack`)
 }
 
 function refuseExisting({ name, nodeId }: SwarmVolume, mayReplace: boolean): void {

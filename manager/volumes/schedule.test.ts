@@ -28,7 +28,14 @@ function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> 
   swarm.ask(
     {
       kind: 'restore',
-      restore: { ...asked, allowInconsistent: false, untilWallMs: 0, checkpointId: '', ...part },
+      restore: {
+        ...asked,
+        allowInconsistent: false,
+        dataFrom: [],
+        untilWallMs: 0,
+        checkpointId: '',
+        ...part,
+      },
     },
     name,
   )

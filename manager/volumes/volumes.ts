@@ -6,6 +6,7 @@
 
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { countMirrorsLeft } from '../model/access/mirror-shares.ts'
 import { takesTurn } from '../model/backups/queue.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import { lacksMirror } from '../model/volumes/protection.ts'
@@ -27,7 +28,7 @@ const FORGOTTEN = '/'
 export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile {
   const index = new MountIndex()
   const copies = new CopyIndex()
-  /** The last round that began a move, a stop or a backup. Two would not know of each other. */
+  /** The last round that began a move, a stop, a backup or a scope's mirror. Two would not know of each other. */
   let disruptedIn: Round | undefined
   return newReconciler({
     listTouched: (round) => {
@@ -53,7 +54,7 @@ export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile
         return object ? { changes: [storeVolume(round.view, object)] } : NOTHING
       }
       const outcome = takeStep(round, volume, listed)
-      if (!isDisruptive(volume, outcome)) return outcome
+      if (!isDisruptive(volume, outcome) && !usesShare(round.view, volume, outcome)) return outcome
       if (disruptedIn === round) return { changes: [], nextMs: round.now }
       disruptedIn = round
       return outcome
@@ -129,6 +130,19 @@ function isDisruptive(volume: SwarmVolume, { changes }: KeyOutcome): boolean {
     if (!after) return false
     if (before === undefined) return after.kind === 'move'
     return before.phase === 'preparing' && after.phase === 'stopping'
+  })
+}
+
+function usesShare(view: Round['view'], volume: SwarmVolume, { changes }: KeyOutcome): boolean {
+  return changes.some((change) => {
+    if (change.kind !== 'update' || change.table !== 'volumes') return false
+    const { id, mirror } = change.object
+    if (id !== volume.id || !mirror || mirror.nodeId === volume.mirror?.nodeId) return false
+    // A switch of sides chooses no node.
+    return (
+      mirror.nodeId !== volume.nodeId &&
+      Number.isFinite(countMirrorsLeft(view, volume, mirror.nodeId))
+    )
   })
 }
 

@@ -106,7 +106,7 @@ const AuditEntry = object(
     Port: about(integer, 'for a forwarded connection: the port of the task'),
     Quota: about(text, 'the quota that a token gets'),
     Expires: about(text, 'the lifetime that a deployment gives to a preview'),
-    DataFrom: about(text, 'the stack whose data a preview has asked for'),
+    DataFrom: about(text, 'the stack whose data a preview or a restore has asked for'),
     Outbound: about(flag, 'whether that preview may reach the outside'),
     Allowed: about(list(text), 'what else the deployment of a preview has allowed, such as public'),
     AcceptedLosses: about(list(text), 'the volumes whose loss the request has accepted'),

@@ -122,6 +122,7 @@ export const VOLUMES = {
       Node: text,
       Replace: flag,
       AllowInconsistent: flag,
+      DataFrom: about(list(text), 'the stacks whose copied data the backup may hold'),
     }),
     ...CHANGE,
     refusals: { ...CHANGE.refusals, 409: 'the volume has a home, and Replace is not set' },

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { emptyRestoreTerms, type RestoreTerms } from '../../proto/gen/backups.ts'
 import { chooseBackup, type MarkedBackup } from './backup-choice.ts'
 
-const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false }
+const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false, copiedFrom: [] }
 const RESTORED = { ...OWNER, series: 5, isContinued: true }
 const EMPTIED = { ...OWNER, series: 5 }
 const KINDS: Readonly<Record<string, Partial<MarkedBackup>>> = {

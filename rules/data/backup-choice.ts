@@ -44,7 +44,11 @@ export function chooseBackup<T extends MarkedBackup>(
 ): T | string {
   const { name, snapshot, terms } = wish
   const chosen = snapshot === '' ? chooseByTime(backups, wish) : chooseById(backups, wish)
-  if (typeof chosen === 'string' || terms === undefined || terms.allowsLive) return chosen
+  if (typeof chosen === 'string') return chosen
+  const unmarked = chosen.owner.copiedFrom.filter((each) => !terms?.allowedSources.includes(each))
+  if (unmarked.length > 0)
+    return `backup ${shorten(chosen)} holds a copy of the data of stack ${unmarked.join(' and ')}, which keeps its grant and needs a password: add ${unmarked.map((each) => `--data-from ${each}`).join(' ')} to 'tsswarm volume restore'`
+  if (terms === undefined || terms.allowsLive) return chosen
   const isLive = chosen.method === 'live' || (chosen.method === 'unknown' && terms.assumesLive)
   return isLive ? describeLiveRefusal(`backup ${shorten(chosen)}`, name) : chosen
 }

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { emptyBackupRetention } from '../../proto/gen/specs.ts'
 import { type DatedBackup, listExpired } from './backup-retention.ts'
 
-const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false }
+const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false, copiedFrom: [] }
 const ONE = { ...emptyBackupRetention, last: 1 }
 
 /** An id begins with the month and the day in 2026. That of a requested backup ends with `!`. */

@@ -14,6 +14,7 @@ export type Site = {
   readonly ports: readonly PortConfig[]
   /** The ports of a database's container that are open to the internet only on request. */
   readonly publicPorts?: readonly number[]
+  /** A macvlan network and that of a plugin count too, because nothing stands in front of them. */
   readonly isOnHostNetwork: boolean
 }
 
@@ -28,6 +29,7 @@ export type Entrance = {
   readonly route: Route
   /** What limits the clients of a published port. */
   readonly limit: Limit
+  readonly protocol: PortConfig['protocol']
 }
 
 /** An entrance, and a path that a client asks it for. */
@@ -43,23 +45,29 @@ export function listEntrances(site: Site): readonly Entrance[] {
     kind: Entrance['kind'],
     name: string,
     route: Route,
-    limit: Limit = emptyPortConfig,
+    port: PortConfig = emptyPortConfig,
   ) => ({
     kind,
     service,
     name,
     route,
-    limit,
+    limit: port,
+    protocol: port.protocol,
   })
   return [
     ...routes.map((route) => newEntrance('route', `route ${getRouteKey(route)}`, route)),
     ...ports
-      .filter(({ protocol, targetPort }) => protocol === 'tcp' && targetPort > 0)
+      .filter(({ targetPort }) => targetPort > 0)
       .map((port) =>
         newEntrance('port', nameOfPort(port), { ...emptyRoute, port: port.targetPort }, port),
       ),
     ...(isOnHostNetwork ? [newEntrance('network', "the host's network", emptyRoute)] : []),
   ]
+}
+
+/** Names the port of the container that an entrance leads to. */
+export function targetOf({ route, protocol }: Entrance): string {
+  return `${route.port}/${protocol}`
 }
 
 export function nameOfPort({ publishedPort, targetPort, protocol }: PortConfig): string {

@@ -189,3 +189,14 @@ test('each client who gets past a former guard is found, and each finding has a 
   }
   expect(Math.min(counts.opened, counts.closed)).toBeGreaterThan(20)
 })
+
+test.each(['udp', 'sctp'] as const)('a port for %s is an entrance of its own', (protocol) => {
+  const [guarded, withTcp] = [site([ADMIN]), site([ADMIN, '8080:80'])]
+  const other = { ...guarded, ports: withTcp.ports.map((port) => ({ ...port, protocol })) }
+
+  expect(describeAll([guarded], [other])).toContain(`published port 8080:80/${protocol} of web`)
+  expect(describeAll([other], [withTcp])).toContain('published port 8080:80 of web opens')
+  expect(
+    describeAll([other], [{ ...other, routes: site([ADMIN, `b.test:80,${ANN}`]).routes }]),
+  ).toBe('')
+})

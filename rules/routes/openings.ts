@@ -5,7 +5,7 @@
  * - A path of a task that was behind a guard must get no way with a weaker one, whatever its host.
  *
  * A program may serve the same pages on several ports, and may ignore the case of a path. So a new
- * port or another case counts as a way around a guard.
+ * port of any protocol, or another case, counts as a way around a guard.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Route } from '../../proto/gen/routes.ts'
@@ -16,6 +16,7 @@ import {
   listEntrances,
   listSamples,
   type Site,
+  targetOf,
   type Way,
 } from './entrances.ts'
 import { formatLoosened, hasGuard, type Loosened, listGuards, listLoosened } from './guards.ts'
@@ -55,9 +56,9 @@ function listOpenedPorts(before: Site | undefined, after: Site): readonly Wider[
   const { publicPorts = [] } = after
   if (publicPorts.length === 0 && !before?.ports.some(({ isPrivate }) => isPrivate)) return []
   const listPorts = (site: Site) => listEntrances(site).filter(({ kind }) => kind === 'port')
-  const old = Map.groupBy(before ? listPorts(before) : [], ({ route }) => route.port)
+  const old = Map.groupBy(before ? listPorts(before) : [], targetOf)
   return listPorts(after).flatMap((is): readonly Wider[] => {
-    const peers = old.get(is.route.port) ?? []
+    const peers = old.get(targetOf(is)) ?? []
     const closed = peers.find(({ limit }) => limit.isPrivate)
     const was = closed ?? (publicPorts.includes(is.route.port) ? is : undefined)
     const how = closed ? 'is no longer private' : 'opens a database to the internet'
@@ -104,7 +105,7 @@ export function describeOpening(opening: Opening): string {
     return `${is.name} of ${is.service} ${formatLoosened(loosened)}, and lets more clients in`
   if (is.name === was.name && opening.isOfRequest)
     return `${is.name} ${formatLoosened(loosened)}, and lets more clients in`
-  const verb = opening.isOfRequest || is.route.port === was.route.port ? 'opens' : 'may open'
+  const verb = opening.isOfRequest || targetOf(is) === targetOf(was) ? 'opens' : 'may open'
   const lost = loosened.map(({ guard }) => guard).join(' and ')
   return `${is.name} of ${is.service} ${verb} what ${was.name} protects with ${lost}, and lets more clients in`
 }
@@ -167,7 +168,9 @@ class Comparison {
   #compareWay(ways: readonly Way[], { entrance: is, requested }: Way): void {
     this.#spend(ways.length)
     const all = ways.map(({ entrance }) => entrance)
-    const atPort = all.filter(({ route }) => route.port === is.route.port)
+    const atPort = all.filter(
+      ({ route, protocol }) => route.port === is.route.port && protocol === is.protocol,
+    )
     const admitsAll = (was: Entrance): boolean =>
       isWithinLimit(is.limit, was.limit) && this.#listLoosened(was.route, is.route).length === 0
     // An entrance may follow its program to another port.

@@ -40,7 +40,7 @@ import { newKeyPair } from './ssh-server.ts'
 
 const PASSWORD = 'correct horse'
 const KEEP_ONE = { ...emptyBackupRetention, last: 1 }
-const OWNER = { swarmId: 'ours', volumeId: 'first', series: 0, isContinued: false }
+const OWNER = { swarmId: 'ours', volumeId: 'first', series: 0, isContinued: false, copiedFrom: [] }
 const SECOND = { ...OWNER, volumeId: 'second' }
 const FILE = randomBytes(3 * MIB)
 const FILL = `

@@ -98,6 +98,29 @@ test('many new hosts stay within the orders of an account, and say why they wait
   expect(world.authority.orders).toHaveLength(280)
 })
 
+test('a token gets half of the orders that others leave, also if it replaces its routes', () => {
+  const world = new CertificateWorld(1)
+  for (const round of ['a', 'b']) {
+    world.route([])
+    for (const name of [0, 1, 2].map((at) => `${round}${at}`))
+      world.routeAs(
+        'ci',
+        name,
+        Array.from({ length: 50 }, (_, at) => `${name}-${at}.example.com`),
+      )
+    world.run(HOUR_MS / 2)
+  }
+  expect(world.authority.orders).toHaveLength(125)
+  const { problem } = getCertificateStatus(world.view, world.find('b0-0.example.com'), world.wallMs)
+  expect(problem).toContain('its share')
+
+  world.routeAs('other', 'other', [HOST])
+  world.run(MINUTE_MS)
+  expect(world.find(HOST)?.issued).toBeDefined()
+  world.run(3 * HOUR_MS)
+  expect(world.authority.orders).toHaveLength(251)
+})
+
 test('the advice to renew early is followed, and the order names what it replaces', () => {
   const world = new CertificateWorld(1)
   world.authority.hasAdvice = true

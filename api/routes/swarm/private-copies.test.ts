@@ -1,14 +1,18 @@
 /** Tests that a copy of production's data stays private, and that a preview shares nothing unasked. */
+
 import { expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { RouteBook } from '../../../manager/dispatcher/route-book.ts'
 import { findRouting } from '../../../manager/model/routes/routes.ts'
+import { getNewBackupOwner } from '../../../manager/model/volumes/backup-series.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
+import { listOrders } from '../../../manager/model/volumes/orders.ts'
 import {
   emptyRouterStatus,
   emptyVolumeSupport,
   type NodeDescription,
 } from '../../../proto/gen/objects.ts'
+import { chooseBackup } from '../../../rules/data/backup-choice.ts'
 import { hashPassword } from '../../../rules/routes/password-hash.ts'
 import { member, type Reply } from '../../../test/api-client.ts'
 import { listNow } from '../../../test/problems.ts'
@@ -312,4 +316,39 @@ test("a preview of a revision gets production's variables only on request", asyn
 
   expect(text).toMatch(/variable PASSWORD.*CopySecrets/)
   expect(text).not.toContain('hunter2')
+})
+
+test('the backup of a copy is restored only with its mark, although the swarm has forgotten it', async () => {
+  const world = await World.start()
+  const ci = await world.asNew({ ...CI, Grants: ['host-path', 'secret=shop_key'] })
+  const Destination = { Repository: '/b', PasswordSecret: 'shop_key' }
+  const findOrder = (name: string) =>
+    [...world.view.nodes.list()]
+      .flatMap(({ id }) => listOrders(world.view, id, world.view.volumes.list()).orders)
+      .find((order) => order.name === name)
+  await world.preview()
+  const owner = getNewBackupOwner(
+    world.view,
+    defined(findVolume(world.view, 'shop-pr-1_data'), 'it is stored'),
+  )
+  const backup = { id: 'a', wallMs: 1, method: 'snapshot', isEmpty: false, owner } as const
+  const restore = (ask: Asker, name: string, DataFrom?: readonly string[]) =>
+    ask(`POST /tsswarm/v1/volumes/${name}/restore`, {
+      Source: 'shop-pr-1_gone',
+      Destination,
+      DataFrom,
+    })
+  const choose = (name: string) =>
+    chooseBackup([backup], { repository: '/b', name, snapshot: 'a', terms: findOrder(name)?.terms })
+
+  await restore(ci, 'shop-pr-2_a')
+  expect(choose('shop-pr-2_a')).toContain('--data-from shop')
+  expect((await restore(ci, 'shop-pr-2_b', ['shop'])).text).toContain(GRANT)
+  expect((await restore(world.admin, 'tools_b', ['a,b'])).status).toBe(400)
+  await restore(world.admin, 'tools_b', ['shop'])
+  expect([choose('tools_b'), findOrder('tools_b')?.copiedFrom]).toEqual([backup, ['shop']])
+  const web = { ...specOf('tools', 'web', mount('tools_b')), ...routed('tools', 'x.test:80') }
+  await world.succeed('POST /services/create', web)
+  expect(world.visit('x.test')).toBe('refused')
+  expect(world.audited.findLast(({ DataFrom }) => DataFrom === 'shop')?.Action).toContain('restore')
 })

@@ -116,6 +116,23 @@ describe("a token's variable", () => {
     expect((await deploy(MOUNT)).text).toContain('(DATA) from token ci')
   })
 
+  test("adds no route after its token is removed, because that token's domains are gone", async () => {
+    const file = fileOf("deploy: { labels: { tsswarm.route: '%{HOST:-a.pr.test}:80' } }")
+    const limited = await world.asNew({ ...TOKEN, Name: 'limited', Domains: ['*.pr.test'] })
+    await deploy(file)
+    await set(limited, { HOST: 'bank.test' })
+    expect((await deploy(file)).text).toContain('limited to the domains')
+
+    await world.succeed('DELETE /tsswarm/v1/tokens/limited')
+
+    expect((await deploy(file)).text).toMatch(
+      /from token limited.*may not add a route.*stack env update/,
+    )
+    expect((await deploy(file.replace('HOST', 'OTHER'))).status).toBe(200)
+    await set(world.admin, { HOST: 'bank.test' })
+    expect((await deploy(file)).status).toBe(200)
+  })
+
   test('cannot lose its author by being removed during a deployment', async () => {
     await set(ci, { DATA: '/etc' })
     await ci(`DELETE ${PATH}/env`)

@@ -54,6 +54,7 @@ export const volumeChangeRoutes: readonly Route[] = [
       replace: body.Replace ?? false,
       allowInconsistent: body.AllowInconsistent ?? false,
       untilWallMs: 0,
+      dataFrom: body.DataFrom ?? [],
       checkpointId: body.Checkpoint ?? '',
     },
   })),

@@ -12,6 +12,7 @@ import type { Repository } from './repository.ts'
 
 export const VOLUME_TAG = 'tsswarm'
 export const REQUESTED_TAG = 'requested'
+const COPY_TAG = 'data-from='
 const METHODS: readonly BackupMethod[] = ['snapshot', 'stopped', 'live']
 
 export type Snapshot = DatedBackup & {
@@ -37,6 +38,7 @@ export function listMarkFlags(
     owner.swarmId && `swarm=${owner.swarmId}`,
     owner.series && `series=${owner.series}`,
     owner.isContinued && 'continued',
+    ...owner.copiedFrom.map((stack) => `${COPY_TAG}${stack}`),
     `method=${method}`,
     isEmpty && 'empty',
     isRequested && REQUESTED_TAG,
@@ -58,7 +60,7 @@ export async function listBackups(
 
 /** Returns the backups that the flags select, with their full ids, oldest first. */
 export async function listSnapshots(
-  repository: Repository,
+  repository: Pick<Repository, 'run'>,
   flags: readonly string[],
 ): Promise<readonly Snapshot[]> {
   let backups: readonly Snapshot[] = []
@@ -107,6 +109,9 @@ function toSnapshot(json: Json): Snapshot {
       volumeId: read('volume'),
       series: readNumber(tags, 'series'),
       isContinued: tags.includes('continued'),
+      copiedFrom: tags.flatMap((tag) =>
+        tag.startsWith(COPY_TAG) ? tag.slice(COPY_TAG.length) : [],
+      ),
     },
     method: METHODS.find((each) => each === read('method')) ?? guess,
     isEmpty: tags.includes('empty'),

@@ -3,9 +3,11 @@
  * volume's folder, so one rename puts it in place or sets it aside. A job builds its copy in the
  * volume's staging folder, which gets the copy's name when all of it is on the disk.
  */
+
 import { randomUUID } from 'node:crypto'
 import { mkdir, realpath, rename, stat, symlink } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
+import { COPY_LABEL } from '../../../lib/docker/labels.ts'
 import { isCode, refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -156,7 +158,9 @@ export class Copies {
     // An empty folder needs no sync of the whole disk.
     const isBare = !order.wantsSnapshots && !order.wantsBlockFile && order.kind === 'claim'
     await (isBare ? syncFolders(data) : syncFileSystem(this.#options.host, `${data}/`))
-    await writeRecord(staging, record)
+    const labels = new Map(record.labels)
+    if (order.copiedFrom.length > 0) labels.set(COPY_LABEL, order.copiedFrom.join())
+    await writeRecord(staging, { ...record, labels })
     await this.assign(staging, order)
   }
 

@@ -52,6 +52,8 @@ export type ApiCaller = Identity & {
   readonly quota?: Quota | undefined
   /** If there are any, the caller's routes may have only these hosts (`domains.ts`). */
   readonly domains?: readonly string[]
+  /** Whether the caller stands for a removed token, which may have had domains. */
+  readonly hasLostDomains?: boolean
   /** Whether the caller is a browser that has signed in to the dashboard, or a person. */
   readonly isSession?: boolean
   /** The repository and run of a CI job that has signed in with its identity. */

@@ -50,6 +50,11 @@ export function checkDomains(
 ): void {
   const { domains = [] } = caller
   for (const host of new Set(listAddedRoutes(before, was, is).map((route) => route.host))) {
+    if (caller.hasLostDomains)
+      throw newDenial(
+        caller,
+        `may not add a route on ${host}, because its domains are not known any more`,
+      )
     if (includesHost(domains, host)) continue
     if (domains.length > 0)
       throw newDenial(

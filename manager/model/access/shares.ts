@@ -17,6 +17,7 @@ import { listStackServices } from '../stacks.ts'
 import { countVolumes, VOLUMES_MAX } from '../volumes/counts.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
 import { checkAddresses, type Limit, listAddressLimits, type Use } from './address-shares.ts'
+import { listDiskLimits } from './disk-shares.ts'
 import { countMostTasks } from './quota.ts'
 
 export const ROUTES_MAX = 2_000
@@ -104,6 +105,7 @@ export function checkShares(
   for (const { what, max, table, list } of [
     ...LIMITS,
     ...listAddressLimits(after, caller, changes),
+    ...listDiskLimits(before, changes),
   ]) {
     if (!changes.some((change) => change.table === table)) continue
     const uses = list(after)

@@ -1,10 +1,13 @@
 /** Tests the owners and shares of images, dependencies, domains, addresses and stored objects. */
+
 import { beforeEach, describe, expect, test } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import {
   emptyConfig,
   emptyNodeDescription,
   emptyService,
+  emptyVolumeSupport,
   type LoadedImage,
 } from '../../../proto/gen/objects.ts'
 import { emptyConfigSpec, emptyServiceSpec } from '../../../proto/gen/specs.ts'
@@ -13,12 +16,14 @@ import { BUILD_LABEL } from '../../../rules/stack/mapping.ts'
 import { member } from '../../../test/api-client.ts'
 import { buildOf, digestOfBuild } from '../../../test/held-images.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../../../test/token-world.ts'
+import { specOf as volumeSpec } from '../../../test/volume-swarm.ts'
 import type { Change } from '../../store/change.ts'
 import { viewAfter } from '../../store/draft.ts'
 import { getCaller, NOBODY } from '../access/access.ts'
 import { listExposedHosts } from '../access/domains.ts'
 import { checkShares } from '../access/shares.ts'
 import { checkMayFollow } from '../following/tag-status.ts'
+import { listTombstones } from '../stacks.ts'
 
 const API = '/tsswarm/v1'
 const CREATE = 'POST /services/create'
@@ -385,4 +390,71 @@ test("a scope cannot delete a volume's last copies", async () => {
 
   expect(await forget(true)).toContain('may not delete the last copies')
   expect(await forget(false)).toContain('has no home')
+})
+
+test("the records of a token's removed stacks push out only its own", async () => {
+  const ci = await world.asNew({ Role: 'deploy', Stacks: ['pr-*'] })
+  const cycle = async (stack: string) => {
+    expect(await deploy(ci, stack, specOf(stack, 'web'))).toBe('')
+    expect(await send(ci, `DELETE ${API}/stacks/${stack}`)).toBe('')
+  }
+  await world.succeed(`DELETE ${API}/stacks/shop`)
+  await cycle('pr-0')
+  const record = defined(listTombstones(view(), 'pr-0')[0], 'the stack was removed')
+  world.backend.commit(
+    Array.from({ length: 499 }, (_, at): Change => {
+      const object = { ...record, id: `z${at}`, name: `pr-x${at}` }
+      return { kind: 'create', table: 'stacks', object }
+    }),
+  )
+
+  await cycle('pr-1')
+
+  expect(listTombstones(view(), 'shop')).toHaveLength(1)
+  expect([...view().stacks.list()].filter(({ name }) => name.startsWith('pr-'))).toHaveLength(500)
+})
+
+describe('the disk space that a scope reserves', () => {
+  const GIB = 2 ** 30
+  const SHARE = 'MiB reserved for volumes, because the share'
+  const set = (ask: Asker, name: string, gib: number) =>
+    send(ask, `POST ${API}/volumes/${name}/set`, { Snapshots: true, Size: gib * GIB })
+
+  beforeEach(() => {
+    world.backend.commit(
+      [...view().nodes.list()].map((node): Change => {
+        const roomBytes = node.id === 'node1' ? 100 * GIB : 0
+        const volumeSupport = { ...emptyVolumeSupport, rsync: true, btrfs: true, roomBytes }
+        const description = { ...(node.description ?? emptyNodeDescription), volumeSupport }
+        return { kind: 'update', table: 'nodes', object: { ...node, description } }
+      }),
+    )
+  })
+
+  test('is half of what the others leave', async () => {
+    expect(await set(blog, 'blog_a', 30)).toBe('')
+    expect(await set(blog, 'blog_b', 30)).toContain(SHARE)
+    expect(await set(world.admin, 'shop_a', 60)).toBe('')
+    expect(await set(blog, 'blog_a', 31)).toContain(SHARE)
+    expect(await set(blog, 'blog_a', 29)).toBe('')
+  })
+
+  test('includes each copy of each volume that a service declares', () => {
+    const check = (replicas: number, standbys: number) => () => {
+      const spec = volumeSpec('blog_db', {
+        replicas,
+        mounts: ['blog_{{.Task.Slot}}'],
+        settings: { snapshots: true, standbys, sizeBytes: 10 * GIB },
+        spec: { annotations: { name: 'blog_db', labels: new Map([[STACK_LABEL, 'blog']]) } },
+      })
+      const object = { ...emptyService, id: 'db', spec }
+      const changes = [{ kind: 'create', table: 'services', object }] as const
+      const caller = { ...NOBODY, stacks: ['blog'] }
+      checkShares({ caller, before: view(), after: viewAfter(view(), changes) }, changes)
+    }
+
+    expect(check(5, 0)).not.toThrow()
+    expect(check(6, 0)).toThrow(SHARE)
+    expect(check(3, 1)).toThrow(SHARE)
+  })
 })

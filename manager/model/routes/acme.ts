@@ -28,8 +28,21 @@ export function findAccount(view: View): AcmeAccount | undefined {
   return account?.directory === getAcmeSpec(view).directory ? account : undefined
 }
 
-/** Returns the wall-clock time from which the account may begin another order. */
-export function getNextOrderMs(account: AcmeAccount | undefined, isRenewal: boolean): number {
-  const oldestMs = account?.orderedMs.at(isRenewal ? -ORDERS_MAX : RENEWALS_RESERVED - ORDERS_MAX)
-  return oldestMs === undefined ? 0 : oldestMs + ORDERS_PERIOD_MS
+/**
+ * Returns the wall-clock time from which the account may begin another order. Each of the tokens gets
+ * half of the orders that others leave, so its own count twice.
+ */
+export function getNextOrderMs(
+  account: AcmeAccount | undefined,
+  isRenewal: boolean,
+  tokenIds: readonly string[] = [],
+): number {
+  const { orderedMs = [], tokenOrders = [] } = account ?? {}
+  const max = isRenewal ? ORDERS_MAX : ORDERS_MAX - RENEWALS_RESERVED
+  const withOwn = tokenIds.map((id) => {
+    const own = tokenOrders.filter(({ tokenId }) => tokenId === id).map(({ wallMs }) => wallMs)
+    return [...orderedMs, ...own].sort((left, right) => left - right)
+  })
+  const oldest = [orderedMs, ...withOwn].flatMap((times) => times.at(-max) ?? [])
+  return oldest.length === 0 ? 0 : Math.max(...oldest) + ORDERS_PERIOD_MS
 }

@@ -16,7 +16,7 @@ import {
 } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
 import { listPorts } from '../networks.ts'
-import { findLoginBypass } from './logins.ts'
+import { findLoginBypass } from './login-bypass.ts'
 import { getRoutingSpec, listRoutedServices, listRoutes, readRoutes } from './routes.ts'
 
 export type Claim = { readonly route: Route; readonly service: Service }

@@ -80,10 +80,17 @@ const port = (publishedPort: number, more = {}) => ({
   publishedPort,
   ...more,
 })
+const UDP = { protocol: 'udp' } as const
 const IN_HOST = { publishMode: 'host' } as const
 
 test.each([
   [[port(8080)], [], []],
+  [[port(8080), port(8080, UDP)], [port(8080)], [port(8080)]],
+  [
+    [port(53, UDP)],
+    [port(53, { ...UDP, isPrivate: true })],
+    [port(53, { ...UDP, isPrivate: true })],
+  ],
   [[port(8080)], [port(8080), port(8081)], [port(8080)]],
   [[port(8080)], [port(8081)], [port(8081)]],
   [[port(8080)], [port(8080, { interface: 'lo' })], [port(8080, { interface: 'lo' })]],

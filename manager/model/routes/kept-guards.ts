@@ -3,6 +3,7 @@
  * with the guards that the services have now, and without the routes and ports that have closed
  * since, because nobody has asked to open those. A preview gets the guards of its file likewise.
  */
+
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { formatServiceName } from '../../../lib/docker/names.ts'
 import { isRouteLabel, newRouteLabels, TRAEFIK_LABEL } from '../../../lib/docker/route-labels.ts'
@@ -26,6 +27,7 @@ import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
 import { listRouteTexts } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
+import { isOnHostNetwork } from '../specs/private-ports.ts'
 import { listStackServices } from '../stacks.ts'
 import { keepPortsClosed } from './kept-ports.ts'
 import { getRoutingSpec, listRoutes, readRoutes } from './routes.ts'
@@ -133,7 +135,7 @@ function keepClosed(view: View, present: Specs, older: Specs): Kept {
     const nextTexts = readTexts(view, next)
     // The older image may expose no port.
     const port = closed[0]?.port ?? ports.closed[0]?.targetPort ?? 0
-    for (const route of toSite(view, spec).isOnHostNetwork ? [] : listRoutes(view, next)) {
+    for (const route of isOnHostNetwork(spec) ? [] : listRoutes(view, next)) {
       const key = getRouteKey(route)
       const text = nextTexts.get(key) ?? ''
       if (!texts.has(key) && !taken.has(key))

@@ -2,21 +2,16 @@
  * Finds the logins in front of a route, and the services that answer for them (docs/logins.md). The
  * login of previews and the password of a copy are in no label, so no spec can change them.
  */
-import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route, RouteLogin, RoutingSpec } from '../../../proto/gen/routes.ts'
-import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import { getRouteKey, isStream } from '../../../rules/routes/route.ts'
 import { listMiddlewareLogins, parsePreviewLogin } from '../../../rules/routes/routing-spec.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
-import { listRuleKeys } from '../claims/uses.ts'
-import { HOST_NETWORK, isNodeAllocated } from '../networks.ts'
 import { getCopies, isPrivate, LOCKED } from '../stack-settings/copy-marks.ts'
 import { findPreview } from '../stack-settings/previews.ts'
 import { findStackName } from '../stacks.ts'
-import { getRoutingSpec, listRoutes } from './routes.ts'
+import { getRoutingSpec } from './routes.ts'
 
 /** The name that goes with the password of a copy. */
 export const PREVIEW_USER = 'preview'
@@ -64,37 +59,6 @@ export function findLoginService(view: View, { service, stack }: RouteLogin): Se
 export function listOfferedLogins(view: View): readonly RouteLogin[] {
   const spec = getRoutingSpec(view)
   return [...listPreviewLogins(spec), ...listMiddlewareLogins(spec.middlewares)]
-}
-
-/** Says how visitors would reach a service without the login of previews, or without a copy's password. */
-export function findLoginBypass(view: View, service: Service): string | undefined {
-  if (findPasswordHash(view, service) !== undefined)
-    return findOpening(view, service.spec) ?? findProxyOpening(view, service)
-  return hasPreviewLogin(view, service) ? findOpening(view, service.spec) : undefined
-}
-
-/** A Traefik that runs as a service reaches its targets through a shared network. */
-function findProxyOpening(view: View, service: Service): string | undefined {
-  const { spec } = service
-  const isShared = spec?.task?.networks.some(
-    ({ target }) =>
-      view.networks.get(target)?.spec?.annotations?.labels.get(STACK_LABEL) !==
-      findStackName(service),
-  )
-  return spec && isShared && listRuleKeys(spec).length > 0 ? 'has a rule for Traefik' : undefined
-}
-
-function findOpening(view: View, spec: ServiceSpec | undefined): string | undefined {
-  const [port] = spec?.endpoint?.ports ?? []
-  if (port !== undefined) return `publishes its port ${port.targetPort}`
-  const stream = listRoutes(view, spec).find(isStream)
-  if (stream !== undefined)
-    return `has the route ${getRouteKey(stream)} with scheme=${stream.scheme}`
-  const isOutside = spec?.task?.networks.some(({ target }) => {
-    const network = view.networks.get(target)
-    return target === HOST_NETWORK || (network !== undefined && isNodeAllocated(network))
-  })
-  return isOutside ? "is on a host's network" : undefined
 }
 
 export function hasPreviewLogin(view: View, service: Service): boolean {

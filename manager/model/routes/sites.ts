@@ -6,7 +6,7 @@ import { listEntrances, type Site } from '../../../rules/routes/entrances.ts'
 import { hasGuard, listGuards } from '../../../rules/routes/guards.ts'
 import { describeOpening, listOpenings, type Opening } from '../../../rules/routes/openings.ts'
 import type { View } from '../../store/view.ts'
-import { HOST_NETWORK } from '../networks.ts'
+import { HOST_NETWORK, isNodeAllocated } from '../networks.ts'
 import { listPublicPorts } from '../specs/private-ports.ts'
 import { toServedRoute } from './logins.ts'
 import { listRoutes } from './routes.ts'
@@ -20,7 +20,10 @@ export function toSite(view: View, spec: ServiceSpec | undefined): Site {
     routes: listRoutes(view, spec),
     ports: spec?.endpoint?.ports ?? [],
     publicPorts: listPublicPorts(spec),
-    isOnHostNetwork: spec?.task?.networks.some(({ target }) => target === HOST_NETWORK) === true,
+    isOnHostNetwork: (spec?.task?.networks ?? []).some(({ target }) => {
+      const network = view.networks.get(target)
+      return target === HOST_NETWORK || (network !== undefined && isNodeAllocated(network))
+    }),
   }
 }
 

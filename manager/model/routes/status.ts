@@ -25,6 +25,7 @@ import { getState } from '../task.ts'
 import { findAccount, getAcmeSpec, getNextOrderMs } from './acme.ts'
 import { newCertificateFinder } from './certificates.ts'
 import { listLogins } from './logins.ts'
+import { listOrderingTokens } from './order-shares.ts'
 import {
   findRouting,
   getRoutingSpec,
@@ -163,7 +164,7 @@ export function getCertificateStatus(
 
 function findFailure(
   view: View,
-  { source, failure, issued, order }: HostCertificate,
+  { name, source, failure, issued, order }: HostCertificate,
   wallMs: number,
 ): Pick<Failure, 'reason' | 'retryMs'> | undefined {
   if (source !== 'acme') return failure
@@ -174,9 +175,13 @@ function findFailure(
   // The leader retries at once after the settings change, so an older failure is not shown.
   if (failure !== undefined && failure.failedMs >= (findRouting(view)?.acmeChangedMs ?? 0))
     return failure
-  const retryMs = getNextOrderMs(account, issued !== undefined)
+  const retryMs = getNextOrderMs(account, issued !== undefined, listOrderingTokens(view, name))
   if (order !== undefined || retryMs <= wallMs) return undefined
-  const reason = 'the swarm has used up the orders that an authority allows in three hours'
+  const cause =
+    getNextOrderMs(account, issued !== undefined) > wallMs
+      ? 'the swarm has used up'
+      : 'the token that added its route has used up its share of'
+  const reason = `${cause} the orders that an authority allows in three hours`
   return { reason, retryMs }
 }
 

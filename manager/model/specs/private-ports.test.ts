@@ -49,3 +49,18 @@ test("a preview does not get the public ports of production's file", async () =>
   expect(db?.spec?.annotations?.labels.has(PUBLIC_PORTS_LABEL)).toBe(false)
   expect(listMarks(world, 'new')).not.toContain(false)
 })
+
+test('a token needs the grant to open a port for UDP, also beside an open one for TCP', async () => {
+  const world = await new TokenWorld().deploy()
+  const ci = await world.asNew(TOKEN)
+  const publish = (ask: Asker, stack: string, ...protocols: readonly string[]) => {
+    const Labels = { ...inStack(stack, 'db').Labels, [PUBLIC_PORTS_LABEL]: '11211' }
+    const Ports = protocols.map((Protocol) => ({ TargetPort: 11211, Protocol }))
+    const Spec = { ...specOf(stack, 'db'), Labels, EndpointSpec: { Ports } }
+    return ask(`POST /tsswarm/v1/stacks/${stack}`, { Services: [{ Spec }] })
+  }
+  await publish(world.admin, 'shop', 'tcp')
+
+  for (const reply of [await publish(ci, 'new', 'udp'), await publish(ci, 'shop', 'tcp', 'udp')])
+    expect(reply.text).toMatch(/11211\/udp .*--grant open/)
+})

@@ -7,7 +7,12 @@ import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import type { PreviewData } from '../../../proto/gen/stack-settings.ts'
-import { emptyPreviewCopy, type PreviewCopy, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import {
+  emptyPreviewCopy,
+  type PreviewCopy,
+  type SwarmVolume,
+  type VolumeRestore,
+} from '../../../proto/gen/volumes.ts'
 import { mayExpandTo } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
@@ -29,6 +34,16 @@ export function isPrivate({ passwordHash, isPublic }: Mark): boolean {
 
 export function listSources({ source, earlierSources }: Mark): readonly string[] {
   return [source, ...earlierSources]
+}
+
+export function listCopiedFrom(volume: SwarmVolume | undefined): readonly string[] {
+  return volume?.previewCopy ? listSources(volume.previewCopy) : []
+}
+
+/** Returns the stacks whose copied data the volume may get from a backup. */
+export function listAllowedSources(volume: SwarmVolume): readonly string[] {
+  const stack = volume.labels.get(STACK_LABEL)
+  return [...listCopiedFrom(volume), ...(stack === undefined ? [] : [stack])]
 }
 
 export function toGrants(marks: readonly Mark[]): readonly string[] {
@@ -54,15 +69,29 @@ export function findMark(view: View, name: string): Mark | undefined {
 /** A swarm that was restored from an older backup learns of a copy only from its node. */
 export function findNodeMark(view: View, name: string): PreviewCopy | undefined {
   for (const { description } of view.nodes.list()) {
-    const source = description?.volumeSupport?.copySources.get(name)
-    if (source) return { ...emptyPreviewCopy, source, passwordHash: LOCKED, isReleased: true }
+    const sources = description?.volumeSupport?.copySources.get(name)
+    if (sources) return newLockedMark(sources.split(','))
   }
   return undefined
 }
 
+/** Nobody knows the password of a copy that the swarm has forgotten. */
+function newLockedMark([source, ...earlierSources]: readonly string[]): PreviewCopy | undefined {
+  if (source === undefined) return undefined
+  return { ...emptyPreviewCopy, source, earlierSources, passwordHash: LOCKED, isReleased: true }
+}
+
 /** Returns the volume with the mark of the one whose data it gets. Data that goes home needs none. */
-export function withMarkOf(view: View, volume: SwarmVolume, sourceName: string): SwarmVolume {
-  const mark = findMark(view, sourceName)
+export function withMarkOf(
+  view: View,
+  volume: SwarmVolume,
+  { sourceName, dataFrom }: VolumeRestore,
+): SwarmVolume {
+  const named = withMark(view, volume, newLockedMark(dataFrom))
+  return withMark(view, named, findMark(view, sourceName))
+}
+
+function withMark(view: View, volume: SwarmVolume, mark: Mark | undefined): SwarmVolume {
   const own = volume.previewCopy
   const stack = findVolume(view, volume.name)?.labels.get(STACK_LABEL)
   const added = (mark ? listSources(mark) : []).filter((each) => each !== stack)

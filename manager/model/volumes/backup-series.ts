@@ -2,11 +2,13 @@
  * Says whose data a volume's backups hold, and which backups its restore may take. A new series
  * begins when the data is replaced, so that retention spares the backups of the former data.
  */
+
 import type { BackupOwner, RestoreTerms } from '../../../proto/gen/backups.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
+import { listCopiedFrom } from '../stack-settings/copy-marks.ts'
 
 type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'> &
   Partial<Pick<RestoreTerms, 'untilWallMs'>>
@@ -14,7 +16,8 @@ type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'
 export function getBackupOwner(view: View, volume: SwarmVolume | undefined): BackupOwner {
   const [cluster] = view.clusters.list()
   const { series, isContinued } = volume?.backups ?? emptyBackupStatus
-  return { swarmId: cluster?.id ?? '', volumeId: volume?.id ?? '', series, isContinued }
+  const copiedFrom = listCopiedFrom(volume)
+  return { swarmId: cluster?.id ?? '', volumeId: volume?.id ?? '', series, isContinued, copiedFrom }
 }
 
 /** A swarm whose backups are paused may be a drill, so no other swarm may take its data unasked. */
@@ -59,6 +62,7 @@ export function planRestoreTerms(
     owner: getBackupOwner(view, source),
     assumesLive,
     stack: undefined,
+    allowedSources: [],
   }
 }
 

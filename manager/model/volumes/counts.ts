@@ -12,12 +12,17 @@ const ADDED_MAX = 2_000
 
 /** A volume counts for each service that mounts it, and a name with a slot for each replica. */
 export function countVolumes(spec: ServiceSpec | undefined): number {
-  const mode = spec?.mode
-  const slots =
-    mode?.kind === 'replicatedJob' ? mode.replicatedJob.totalCompletions : getMostReplicas(spec)
+  const slots = countSlots(spec)
   return listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
     .filter(({ isMovable }) => isMovable)
     .reduce((sum, { isPerSlot }) => sum + (isPerSlot ? slots : 1), 0)
+}
+
+export function countSlots(spec: ServiceSpec | undefined): number {
+  const mode = spec?.mode
+  return mode?.kind === 'replicatedJob'
+    ? mode.replicatedJob.totalCompletions
+    : getMostReplicas(spec)
 }
 
 /** A swarm that is above the limit already may keep what it has. */

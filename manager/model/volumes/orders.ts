@@ -30,6 +30,7 @@ import { isRewinding } from '../checkpoints/rewinding.ts'
 import { CLAIMS } from '../claims/table.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
+import { listAllowedSources, listCopiedFrom } from '../stack-settings/copy-marks.ts'
 import { isSealed } from '../stack-settings/preview-data.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { expectsRepository, findCommandTask, getClaimedAccess } from './backups.ts'
@@ -266,7 +267,16 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         ? { ...order, epoch, snapshot }
         : { ...order, epoch: unmade.epoch, snapshot: unmade.snapshot }
     case 'restore':
-      return { ...order, epoch, snapshot, sourceName, access, terms, checkpointVolumeId }
+      return {
+        ...order,
+        epoch,
+        snapshot,
+        sourceName,
+        access,
+        terms: terms && { ...terms, allowedSources: listAllowedSources(volume) },
+        checkpointVolumeId,
+        copiedFrom: listCopiedFrom(volume),
+      }
     case 'import':
       return { ...order, epoch, files: operation?.files }
     case 'probe': {

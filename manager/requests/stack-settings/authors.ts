@@ -93,13 +93,24 @@ export function checkAs(
   const rights = findRights(view, claim, labels, context.wallMs)
   if (rights?.isAdmin || isSender(claim, context)) return
   const stack = labels?.get(STACK_LABEL) ?? ''
-  const former = { ...NOBODY, name: claim.name, role: 'none', stacks: [stack] }
+  const token = view.tokens.get(claim.tokenId)
+  // The hosts of a route and of a revision were checked when they were stored.
+  const hasLostDomains = token === undefined && claim.kind !== 'route' && claim.kind !== 'revision'
+  const domains = token?.domains ?? []
+  const former = {
+    ...NOBODY,
+    name: claim.name,
+    role: 'none',
+    stacks: [stack],
+    domains,
+    hasLostDomains,
+  }
   try {
     // A role says which requests a caller may send, and the author sends none here.
     check({ ...(rights ?? former), allowed: ADMIN.allowed }, rights === undefined)
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    const pause = view.tokens.get(claim.tokenId)?.isPaused ? ` (${describePause(claim.name)})` : ''
+    const pause = token?.isPaused ? ` (${describePause(claim.name)})` : ''
     const cause = newValueHider(listStoredValues(view, stack))(error.message) + pause
     throw new SwarmError(
       'permission-denied',

@@ -13,7 +13,8 @@ import { getRouteKey } from '../../../rules/routes/route.ts'
 import { getCaller } from '../../model/access/access.ts'
 import { checkGrants } from '../../model/access/grants.ts'
 import { isHeldBack } from '../../model/cluster-version.ts'
-import { findLoginBypass, hasOwnLogin } from '../../model/routes/logins.ts'
+import { findLoginBypass } from '../../model/routes/login-bypass.ts'
+import { hasOwnLogin } from '../../model/routes/logins.ts'
 import { getRoutingSpec, listRoutes } from '../../model/routes/routes.ts'
 import {
   getCopies,

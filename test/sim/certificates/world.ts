@@ -1,4 +1,5 @@
 /** Runs the `Issuer` of one leader after another against a store and the model of an authority. */
+
 import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { newRouteLabels } from '../../../lib/docker/route-labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -15,6 +16,7 @@ import type { Change } from '../../../manager/store/change.ts'
 import { newEntry } from '../../../manager/store/entry.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { emptyCaller } from '../../../proto/gen/control.ts'
+import { emptyRevision } from '../../../proto/gen/objects.ts'
 import {
   type AcmeSpec,
   emptyAcmeSpec,
@@ -73,6 +75,15 @@ export class CertificateWorld {
         },
       ])
     }
+  }
+
+  /** Adds a service whose routes this token has chosen. */
+  routeAs(tokenId: string, name: string, hosts: readonly string[]): void {
+    const labels = new Map(Object.entries(newRouteLabels(hosts, () => false)))
+    const made = service({ id: name, spec: { annotations: { name, labels } } })
+    const authors = { ofWorkload: [], ofNames: [{ tokenId, narrowedTo: '', name: tokenId }] }
+    const history = [{ ...emptyRevision, number: made.specVersion, authors }]
+    this.#commit([{ kind: 'create', table: 'services', object: { ...made, history } }])
   }
 
   setAcme(acme: Partial<AcmeSpec>): void {

@@ -74,6 +74,7 @@ export class VolumeRequests {
       destination,
       snapshot: '',
       allowInconsistent: true,
+      dataFrom: [],
       untilWallMs: 0,
       checkpointId: '',
     }
