@@ -82,6 +82,7 @@ import {
   handleServiceRemove,
   handleServiceUpdate,
 } from './requests/services.ts'
+import { checkDataReaders } from './requests/stack-settings/data-readers.ts'
 import { checkPreviewData } from './requests/stack-settings/preview-data.ts'
 import { withPreviews } from './requests/stack-settings/preview-volumes.ts'
 import { checkRollback, recordRevisions } from './requests/stack-settings/rollback-authors.ts'
@@ -129,6 +130,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   passGate(view, request, changes, authored)
   const opened = passOpenGate(view, request.body, changes, authored)
   const recorded = recordRevisions(view, request, changes, authored)
+  checkDataReaders(view, request, recorded, authored)
   const verified = withVerifications(view, request, { changes: recorded, reply }, authored)
   const gated = withCheckpoints(view, request, verified, authored)
   const added = [...opened, ...listDivisions(view, token ?? ADMIN, changes)]

@@ -141,3 +141,27 @@ test("the details of a viewer's log lines have no values", async () => {
     expect((await viewer(`GET ${path}&details=1`)).text).toMatch(/PASSWORD=%5Bhidden.*hello/)
   }
 })
+
+test.each<[string, (own: TokenWorld) => Promise<unknown>]>([
+  ['removed', (own) => own.succeed('DELETE /tsswarm/v1/stacks/shop/env')],
+  [
+    'replaced many times',
+    async (own) => {
+      for (let at = 0; at < 10; at++)
+        await own.succeed('POST /tsswarm/v1/stacks/shop/env', { Text: `KEY=${at}\nPASSWORD=\n` })
+    },
+  ],
+])('a value that was %s stays hidden, and is kept only while the stack has it', async (_, act) => {
+  const own = new TokenWorld()
+  const Text = `KEY=${STORED}\nPASSWORD=MARKERenv\n`
+  await own.succeed('POST /tsswarm/v1/stacks/shop/env', { Text })
+  await own.succeed('POST /tsswarm/v1/stacks/shop', { Services: [{ Spec: specWith('MARKERenv') }] })
+  const listKept = () => JSON.stringify([...own.backend.store.view().stackSettings.list()])
+
+  await act(own)
+
+  expect(await listLeaks(await own.asNew({ Role: 'view' }))).toEqual([])
+  expect(listKept()).not.toContain('MARKERenv')
+  await own.succeed('DELETE /tsswarm/v1/stacks/shop')
+  expect(listKept()).not.toContain('MARKER')
+})

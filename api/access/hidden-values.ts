@@ -82,7 +82,9 @@ function hideInFile(base64: string, hide: Hide): string {
 
 /** Returns the function that hides the stored values of these stacks, if they have any. */
 function findHider(view: View, stacks: readonly string[]): Hide | undefined {
-  const stored = stacks.map((name) => readSettings(view, name)).filter((each) => each.revisions[0])
+  const stored = stacks
+    .map((name) => readSettings(view, name))
+    .filter((each) => each.revisions[0] ?? each.formerValues[0])
   if (stored.length === 0) return undefined
   if (hiders.size > HIDERS_MAX) hiders.clear()
   const key = stored.map(({ id, meta }) => `${id} ${meta?.version} ${meta?.updatedMs}`).join()

@@ -25,6 +25,7 @@ export type NewBehaviour =
   | 'refused-nodes'
   | 'kept-mounts'
   | 'private-copies'
+  | 'former-values'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

@@ -393,7 +393,7 @@ export const handleStackRemove: Handle<StackRemove> = (
     }
   draft.apply(endRevisions(view, name))
   const settings = readSettings(view, name)
-  draft.apply(putSettings(view, { ...settings, routes: [], deployedRevision: 0 }, random))
+  draft.apply(putSettings(draft.view, { ...settings, routes: [], deployedRevision: 0 }, random))
   for (const { service, text } of settings.routes)
     warnings.add(
       `stack ${name} forgets the route ${getRouteName(text)}: a new deployment needs --route ${service}=ROUTE again`,

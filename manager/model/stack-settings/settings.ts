@@ -13,6 +13,7 @@ import { type ApiCaller, isInScope, isScoped, may, newDenial } from '../access/a
 import { STACK_SETTINGS_MAX } from '../access/shares.ts'
 import { includesStack } from '../access/stack-patterns.ts'
 import { listStackServices } from '../stacks.ts'
+import { listFormerValues, listValues } from './former-values.ts'
 
 /** Returns the stored settings, or else empty ones without an ID. */
 export function readSettings(view: View, stack: string): StackSettings {
@@ -21,10 +22,13 @@ export function readSettings(view: View, stack: string): StackSettings {
 }
 
 /** Returns the changes that store the settings. Empty settings are removed. */
-export function putSettings(view: View, object: StackSettings, random: Random): readonly Change[] {
-  const { id, stack, routes, revisions, preview } = object
-  if (isEqual(readSettings(view, stack), object)) return []
-  if (routes.length + revisions.length === 0 && preview === undefined)
+export function putSettings(view: View, given: StackSettings, random: Random): readonly Change[] {
+  const { id, stack, routes, revisions, preview } = given
+  const stored = readSettings(view, stack)
+  const formerValues = listFormerValues(view, stored, given)
+  const object = { ...given, formerValues }
+  if (isEqual(stored, object)) return []
+  if (routes.length + revisions.length + formerValues.length === 0 && preview === undefined)
     return id === '' ? [] : [{ kind: 'remove', table: 'stackSettings', id }]
   if (id !== '') return [{ kind: 'update', table: 'stackSettings', object }]
   if (view.stackSettings.size >= STACK_SETTINGS_MAX)
@@ -34,10 +38,10 @@ export function putSettings(view: View, object: StackSettings, random: Random): 
   return [{ kind: 'create', table: 'stackSettings', object: { ...object, id: newId(random) } }]
 }
 
-/** Returns the values of all revisions, so that a text can be shown without them. */
+/** Returns the present and former values, so that a text can be shown without them. */
 export function listStoredValues(view: View, stack: string): readonly string[] {
-  const { revisions } = readSettings(view, stack)
-  return revisions.flatMap(({ variables }) => variables.map(({ value }) => value))
+  const settings = readSettings(view, stack)
+  return [...listValues(settings), ...settings.formerValues]
 }
 
 /** A token with a scope of labels could get a stack's variables by adding a service to it. */
@@ -64,12 +68,14 @@ export function showSettings(
   if (!namesStack(caller, settings.stack)) {
     const services = listStackServices(view, settings.stack)
     const isOwn = services.every(({ spec }) => isInScope(caller, spec?.annotations?.labels))
-    return isOwn && services.length > 0 ? { ...settings, revisions: [] } : undefined
+    return isOwn && services.length > 0
+      ? { ...settings, revisions: [], formerValues: [] }
+      : undefined
   }
   if (mayDeploy) return settings
   const revisions = settings.revisions.map((revision) => ({
     ...revision,
     variables: revision.variables.map((variable) => ({ ...variable, value: '' })),
   }))
-  return { ...settings, revisions }
+  return { ...settings, revisions, formerValues: [] }
 }
