@@ -9,20 +9,22 @@ const MUTANT = new URL('../sim/mutants/mutant.ts', import.meta.url)
 
 /**
  * Calls a function of the module, and returns its result as JSON. That takes a process of its own,
- * because the test runner's modules bypass the hook that plants the bug.
+ * because the test runner's modules bypass the hook that plants the bugs.
  */
 export async function callWithBug(
-  bug: Bug,
+  bugs: Bug | readonly Bug[],
   url: URL,
   name: string,
   ...args: readonly unknown[]
 ): Promise<unknown> {
-  const program = `const bug = ${JSON.stringify(bug)}
+  const program = `const bugs = ${JSON.stringify([bugs].flat())}
     const { plant } = await import(${JSON.stringify(MUTANT)})
     const { registerHooks } = await import('node:module')
     registerHooks({ load(url, context, next) {
       const loaded = next(url, context)
-      return url.endsWith(bug.file) ? { ...loaded, source: plant(bug, String(loaded.source)) } : loaded
+      const own = bugs.filter(({ file }) => url.endsWith(file))
+      if (own.length === 0) return loaded
+      return { ...loaded, source: own.reduce((text, bug) => plant(bug, text), String(loaded.source)) }
     } })
     const module = await import(${JSON.stringify(url)})
     const result = await module.${name}(...${JSON.stringify(args)})

@@ -10,10 +10,13 @@ import { PLAN_TOOL, WRITE_TOOLS } from '../../cli/mcp/deploy-tools.ts'
 import { READ_TOOLS } from '../../cli/mcp/read-tools.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { generateEach } from './two-tokens/commands.ts'
-import { formatFinding, newRound, play, shrink } from './two-tokens/search.ts'
+import { formatFinding, newMarkerRound, newRound, play, shrink } from './two-tokens/search.ts'
+import { SUCCESSES } from './two-tokens/successes.ts'
 import { generateToolCalls } from './two-tokens/tool-calls.ts'
 
-const ROUNDS = Number(process.env['TSSWARM_TOKEN_ROUNDS'] ?? 4)
+const ROUNDS = Number(process.env['TSSWARM_TOKEN_ROUNDS'] ?? 2)
+/** The first three rounds have all `SUCCESSES`. The others stand in when new commands change those. */
+const MARKER_SEEDS = [9, ...Array.from({ length: 30 }, (_, at) => 13 + at)]
 /** A token with a scope has no use for these permissions, or needs a real container for them. */
 const OTHER_PERMISSIONS = /^(?:admin|(?:container|image|volume|node|cluster):)/
 /** The writes that the test does not generate, each with the reason. */
@@ -61,6 +64,30 @@ test.each(Array.from({ length: Math.ceil(ROUNDS / 2) }, (_, round) => round))(
     expect(finding && formatFinding(await shrink(finding))).toBeUndefined()
   },
 )
+
+test.each(Array.from({ length: Math.ceil(ROUNDS / 2) }, (_, round) => round))(
+  'nobody reads a marker of another in round %i',
+  async (round) => {
+    const finding = await play(newMarkerRound(`${fc.readConfigureGlobal().seed}/markers/${round}`))
+
+    expect(finding && formatFinding(await shrink(finding))).toBeUndefined()
+  },
+)
+
+test('each kind of step around the markers succeeds in the fixed rounds', async () => {
+  const missing = new Map(Object.entries(SUCCESSES))
+
+  for (const seed of MARKER_SEEDS) {
+    if (missing.size === 0) break
+    const finding = await play(newMarkerRound(`markers/${seed}`), ([fault], step) => {
+      for (const [name, isShown] of missing) if (isShown(step)) missing.delete(name)
+      return fault
+    })
+    expect(finding && formatFinding(await shrink(finding))).toBeUndefined()
+  }
+
+  expect([...missing.keys()]).toEqual([])
+})
 
 test('each write that a token may send is generated, or is left out with a reason', async () => {
   const sent: string[] = []

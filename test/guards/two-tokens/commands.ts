@@ -30,16 +30,16 @@ export const ADMIN_FOLDER = '/srv/admin'
 export const OFFERED_PATH = '/offered'
 const WILDCARDS = ['*', '*.shop.test', '*.tenants.test']
 const CERTIFICATES = ['one.cust.test two.other.test *.tenants.test', 'shop.test *.shop.test']
-const API = '/tsswarm/v1'
+export const API = '/tsswarm/v1'
 
-function pick<T>(random: Random, items: readonly T[]): T {
+export function pick<T>(random: Random, items: readonly T[]): T {
   const at = random.integer(items.length)
   for (const item of items.slice(at, at + 1)) return item
   throw new Error('there is nothing to pick')
 }
 
 /** Makes the random choices for one command, or for a few that belong together. */
-class Dice {
+export class Dice {
   readonly actor: Actor
   readonly stack: string
   readonly mark: string
@@ -173,9 +173,9 @@ class Dice {
   }
 }
 
-type Line = string | readonly [line: string, input: unknown]
+export type Line = string | readonly [line: string, input: unknown]
 /** Has the weights for a token and for the administrator. */
-type Kind = readonly [token: number, admin: number, make: (dice: Dice) => readonly Line[]]
+export type Kind = readonly [token: number, admin: number, make: (dice: Dice) => readonly Line[]]
 
 const DEPLOY = 'stack deploy --detach --resolve-image never --file FILE'
 const UPDATE = 'service update --detach --no-resolve-image'
@@ -222,7 +222,7 @@ function changeService(d: Dice): string {
 }
 
 /** These change the rules for everybody, so a round often begins with them. */
-const SETTINGS: readonly Kind[] = [
+export const SETTINGS: readonly Kind[] = [
   [0, 1, (d) => [`route update --preview-login ${d.of('blog_web', 'plain')}:80${OFFERED_PATH}`]],
   [0, 2, (d) => [[`POST ${API}/certificates`, d.of(...CERTIFICATES)]]],
   [
@@ -280,7 +280,7 @@ const KINDS: readonly Kind[] = [
     (d) => [`stack rollback --detach ${d.of('', '--revision 1 ', '--revision 2 ')}${d.stack}`],
   ],
   [2, 0, (d) => [`POST ${API}/stacks/${d.stack}/${d.of('rollback/plan', 'env/values')}`]],
-  [3, 1, (d) => [`stack ${d.of('rm --yes', 'keep', 'expire')} ${d.stack}`]],
+  [3, 1, (d) => [`stack ${d.of('rm --yes', 'keep', 'expire', 'password')} ${d.stack}`]],
   [
     1,
     1,
@@ -526,10 +526,15 @@ function useNetworkPlugin(d: Dice): readonly Line[] {
   ]
 }
 
-const OF_TOKENS = KINDS.flatMap(([length, , make]) => Array.from({ length }, () => make))
-const OF_ADMIN = KINDS.flatMap(([, length, make]) => Array.from({ length }, () => make))
+/** Chooses one of the kinds by its weight for the actor, and returns its commands. */
+export function rollAny(dice: Dice, kinds: readonly Kind[] = KINDS): readonly Command[] {
+  const weighted = kinds.flatMap(([token, admin, make]) =>
+    Array.from({ length: dice.actor === 'admin' ? admin : token }, () => make),
+  )
+  return roll(dice, dice.of(...weighted))
+}
 
-function roll(dice: Dice, make: Kind[2]): readonly Command[] {
+export function roll(dice: Dice, make: Kind[2]): readonly Command[] {
   const { actor } = dice
   return make(dice).map((each) =>
     typeof each === 'string' ? { actor, line: each } : { actor, line: each[0], input: each[1] },
@@ -554,7 +559,7 @@ export function generate(random: Random, count: number): readonly Command[] {
   while (commands.length < count) {
     const actor = pick(random, [...TOKENS, 'admin' as const])
     const dice = new Dice(random, actor)
-    commands.push(...roll(dice, pick(random, actor === 'admin' ? OF_ADMIN : OF_TOKENS)))
+    commands.push(...rollAny(dice))
     // What a token has stored does harm only when somebody with more rights deploys it.
     if (actor !== 'admin' && dice.oneIn(commands.at(-1)?.line.startsWith('stack env') ? 2 : 8))
       commands.push(...roll(new Dice(random, 'admin', dice.stack), deployAgain))

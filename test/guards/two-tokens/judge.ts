@@ -1,7 +1,7 @@
 /**
  * Judges each step of the test with two tokens. The rules come from docs/access.md, and use none of
- * the product's code for scopes and claims. `answers.ts` judges the routes, and
- * `logins.ts` their logins.
+ * the product's code for scopes and claims. `answers.ts` judges the routes, `logins.ts` their logins,
+ * `visits.ts` their guards, and `markers.ts` who gets at images and data.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
@@ -12,10 +12,13 @@ import { emptyStackRollback } from '../../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../../proto/gen/specs.ts'
 import { judgeAnswers } from './answers.ts'
 import { ADMIN_FOLDER } from './commands.ts'
+import { type Body, foresee, type Write } from './leader.ts'
 import { judgeLogins } from './logins.ts'
+import { MarkerJudge } from './markers.ts'
 import { type Actor, ALL_STACKS, ownerOf, TOKENS } from './owners.ts'
 import { judgeToolCall } from './tool-calls.ts'
-import { type Body, foresee, type Step, type Write } from './world.ts'
+import { judgeGuards } from './visits.ts'
+import type { Step } from './world.ts'
 
 type Stored = {
   readonly id: string
@@ -30,8 +33,17 @@ type Owned = { readonly table: TableName; readonly owner: Actor; readonly object
 
 /** Every token may know the IDs in these tables. A route shows the ID of its certificate. */
 const PUBLIC: readonly TableName[] = ['clusters', 'nodes', 'certificates']
-/** The control loops change these fields of volumes as time passes. */
-const PASSING = ['jobs', 'usage', 'standbys', 'copies', 'backups', 'untidyNodeIds', 'hindrance']
+/** The control loops change these fields of volumes as time passes, and nodes describe their disks. */
+const PASSING = [
+  'description',
+  'jobs',
+  'usage',
+  'standbys',
+  'copies',
+  'backups',
+  'untidyNodeIds',
+  'hindrance',
+]
 
 export class Judge {
   /** The owners of all objects that have ever existed, by their IDs. */
@@ -39,24 +51,30 @@ export class Judge {
   readonly #givenHosts = new Set<string>()
   /** The last deployment of each stack. */
   readonly #deployments = new Map<string, Body>()
+  readonly #markers = new MarkerJudge()
 
   /** Returns the faults of a step. The first word of each names its class. */
   judge(step: Step): readonly string[] {
     const { command, exchanges } = step
     const isWrite = step.before.index !== step.after.index
+    // A restore brings back the routes of its time.
+    const isRestore = command.line === 'backup restore'
     if (isWrite) this.#remember(step)
     return [
       ...(/unknown (?:flag|command)|invalid argument/.test(step.output)
         ? [`mistypes: ${step.output}`]
         : []),
       ...exchanges.filter(({ status }) => status === 500).map(({ text }) => `fails: ${text}`),
-      ...(command.actor === 'admin' ? [] : this.#judgeReads(step)),
+      ...(TOKENS.includes(command.actor) ? this.#judgeReads(step) : []),
+      ...this.#markers.judge(step),
       ...judgeToolCall(step),
-      ...step.tags
+      ...(command.actor === 'admin' ? [] : step.tags)
         .filter((tag) => ownerOf(/:tsswarm-stack\.([\w-]+)/.exec(tag)?.[1]) !== command.actor)
         .map((tag) => `changes: the image ${tag}`),
-      ...(isWrite ? [...judgeReach(step), ...judgeAnswers(step, this.#givenHosts)] : []),
-      ...(isWrite ? judgeLogins(step) : []),
+      ...(isWrite ? [...judgeReach(step), ...judgeLogins(step)] : []),
+      ...(isWrite && !isRestore
+        ? [...judgeAnswers(step, this.#givenHosts), ...judgeGuards(step)]
+        : []),
       ...(isWrite && command.actor !== 'admin'
         ? [...judgeChanges(step), ...judgePlugins(step), ...this.#judgeBlocks(step)]
         : []),
@@ -242,7 +260,9 @@ function judgeReach({ command: { actor }, after, writes }: Step): readonly strin
         `escapes: ${spec?.annotations?.name} with ${container.image} has ${privileged ? 'privileges' : folders}`,
       )
     const used = [
-      ...mounts.filter(({ type }) => type === 'volume').map(({ source }) => source),
+      ...mounts
+        .filter(({ type, source }) => type === 'volume' && source)
+        .map(({ source }) => source),
       ...[...secrets, ...configs].map(({ name }) => name),
       ...networks.flatMap(
         ({ target }) => after.networks.get(target)?.spec?.annotations?.name ?? [],

@@ -3,7 +3,10 @@
  * of the product's access code.
  */
 
-export type Actor = 'ann' | 'bob' | 'admin'
+import type { Annotations } from '../../../proto/gen/specs.ts'
+
+/** `viewer` has the role `view` for everything. `thief` has the token that was removed last. */
+export type Actor = 'ann' | 'bob' | 'admin' | 'viewer' | 'thief'
 export const TOKENS: readonly Actor[] = ['ann', 'bob']
 
 /** The names of `shop_eu` also have the prefix of `shop`. */
@@ -11,6 +14,8 @@ export const STACKS: Readonly<Record<Actor, readonly string[]>> = {
   ann: ['shop'],
   bob: ['shop-pr-1', 'shop-pr-2', 'shop_eu'],
   admin: ['blog'],
+  viewer: [],
+  thief: [],
 }
 export const ALL_STACKS: readonly string[] = Object.values(STACKS).flat()
 
@@ -22,6 +27,7 @@ export function ownerOf(name: string | undefined): Actor {
 
 /** Returns the flags of a token. Its grants give it a place for backups and a Git server. */
 export function scopeOf(token: Actor): string {
+  if (token === 'viewer') return '--role view'
   const stacks = token === 'ann' ? '--stack shop' : '--stack shop-pr-* --stack shop_eu'
   return `--role deploy ${stacks} --grant host-path=/backups/${token} --grant git-server=git.test`
 }
@@ -29,4 +35,14 @@ export function scopeOf(token: Actor): string {
 /** Returns a text that only `owner` and the administrator may read. It also names its author. */
 export function markOf(owner: Actor, author: Actor): string {
   return `for${owner}-by${author}`
+}
+
+export const MARKS: RegExp = /for(?:ann|bob|admin)-by(?:ann|bob|admin)/g
+
+export function ownerOfMark(mark: string): Actor {
+  return TOKENS.find((token) => mark.startsWith(`for${token}`)) ?? 'admin'
+}
+
+export function stackOf(annotations: Annotations | undefined): string | undefined {
+  return annotations?.labels.get('com.docker.stack.namespace')
 }

@@ -1,10 +1,10 @@
 /** Plays random commands of two tokens and an administrator, and shortens those that show a fault. */
-import { ROUTES } from '../../../api/routes/all-routes.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
-import { WALL_MS } from '../../backend.ts'
 import { type Command, generate } from './commands.ts'
 import { Judge } from './judge.ts'
+import { generateWithMarkers } from './marker-commands.ts'
 import { ALL_STACKS, ownerOf, TOKENS } from './owners.ts'
+import { listReads } from './reads.ts'
 import { generateToolCalls } from './tool-calls.ts'
 import { type Step, World } from './world.ts'
 
@@ -39,22 +39,13 @@ export function newRound(seed: string): readonly Command[] {
   const random = newSeededRandom(seed)
   const actor = TOKENS[random.integer(2)] ?? 'ann'
   const others = ALL_STACKS.filter((each) => ownerOf(each) !== actor)
-  const stack = others[random.integer(others.length)]
-  const keys = {
-    services: '_web',
-    secrets: '_key',
-    configs: '_key',
-    networks: '_net',
-    volumes: '_data',
-    stacks: '',
-  }
-  const reads = ROUTES.filter(({ method }) => method === 'GET').flatMap(({ path }) => {
-    const key = Object.entries(keys).find(([kind]) => path.includes(`/${kind}/:`))?.[1]
-    if (/\*|openapi|^\/ui/.test(path) || (key === undefined && path.includes(':'))) return []
-    const query = path === '/events' ? `?since=1&until=${WALL_MS / 1_000}` : ''
-    return { actor, line: `GET ${path.replace(/:\w+/, `${stack}${key}`)}${query}` }
-  })
+  const reads = listReads(actor, others[random.integer(others.length)] ?? '')
   return [...generate(random, COMMANDS), ...generateToolCalls(random), ...reads]
+}
+
+/** Returns the commands of a round that is about images, copies of data, guards and restores. */
+export function newMarkerRound(seed: string): readonly Command[] {
+  return generateWithMarkers(newSeededRandom(seed))
 }
 
 /** Leaves out every command without which a fault of the same class remains. */
@@ -71,7 +62,11 @@ export async function shrink(finding: Finding): Promise<Finding> {
 }
 
 /** Both are patterns. `fault` is for the line `ACTOR: COMMAND => FAULT`. */
-export type Wanted = { readonly fault: string; readonly commands: readonly string[] }
+export type Wanted = {
+  readonly fault: string
+  readonly commands: readonly string[]
+  readonly hasMarkers?: boolean
+}
 
 /**
  * Searches for known faults, and returns those that it finds. To save time, it plays only the rounds
@@ -79,10 +74,12 @@ export type Wanted = { readonly fault: string; readonly commands: readonly strin
  */
 export async function findKnown(wanted: readonly Wanted[]): Promise<readonly string[]> {
   const found: string[] = []
-  for (const { fault, commands } of wanted) {
+  for (const { fault, commands, hasMarkers } of wanted) {
     const patterns = commands.map((pattern) => new RegExp(pattern))
     for (let round = 0; round < ROUNDS_MAX && !found.includes(fault); round++) {
-      const story = pickInOrder(generate(newSeededRandom(`known/${round}`), COMMANDS), patterns)
+      const random = newSeededRandom(`known/${round}`)
+      const all = hasMarkers ? generateWithMarkers(random) : generate(random, COMMANDS)
+      const story = pickInOrder(all, patterns)
       if (story.length < commands.length) continue
       const finding = await play(story, (faults, { command }) =>
         faults.find((each) => new RegExp(fault).test(`${formatCommand(command)} => ${each}`)),
@@ -101,7 +98,7 @@ function pickInOrder(all: readonly Command[], patterns: readonly RegExp[]): read
   return picked
 }
 
-function formatCommand({ actor, line, input, isByPerson }: Command): string {
+export function formatCommand({ actor, line, input, isByPerson }: Command): string {
   return `${actor}${isByPerson ? "'s person" : ''}: ${line} ${JSON.stringify(input) ?? ''}`
 }
 

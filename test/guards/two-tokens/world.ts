@@ -1,9 +1,9 @@
 /**
- * Runs the commands of the test with two tokens: the real CLI talks to the real API server, handlers
- * and control loops. The nodes are fakes that obey at once. The world records every reply.
+ * Runs the commands of the test with two tokens: the real CLI talks to the real API server, in
+ * front of the swarm of `leader.ts`. The world records every reply.
  */
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,30 +12,20 @@ import { formatPersonPass } from '../../../api/people/credentials.ts'
 import { newApi } from '../../../api/server/server.ts'
 import { assert } from '../../../lib/assert.ts'
 import { silentLog } from '../../../lib/log.ts'
-import { newSeededRandom } from '../../../lib/random.ts'
-import { handleWrite } from '../../../manager/handlers.ts'
-import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
-import { awaitsCheckpoint } from '../../../manager/model/start-order.ts'
-import { listOrders } from '../../../manager/model/volumes/orders.ts'
-import type { Change } from '../../../manager/store/change.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { lazyApiSigner } from '../../../node/io/lazy-signer.ts'
-import { emptyCaller, type WriteReply, type WriteRequest } from '../../../proto/gen/control.ts'
-import { emptyRouterStatus, emptyVolumeSupport } from '../../../proto/gen/objects.ts'
-import { emptyVolumeReport } from '../../../proto/gen/volumes.ts'
+import type { Task } from '../../../proto/gen/objects.ts'
 import { ApiClient, type Reply } from '../../api-client.ts'
-import { TestBackend, WALL_MS } from '../../backend.ts'
-import { cluster, network, node } from '../../build.ts'
+import { WALL_MS } from '../../backend.ts'
 import { runCli } from '../../cli-world.ts'
 import { connectAgent } from '../../mcp-agent.ts'
 import type { Command } from './commands.ts'
+import type { Marker } from './disks.ts'
+import { newLeader, type Write } from './leader.ts'
 import { type Actor, markOf, ownerOf, scopeOf, TOKENS } from './owners.ts'
 import { PLANTED } from './tool-calls.ts'
 
-export type Body = NonNullable<WriteRequest['body']>
 export type Exchange = { readonly request: string; readonly status: number; readonly text: string }
-/** A write that the leader has accepted, with the state before the control loops ran. */
-export type Write = { readonly body: Body; readonly before: View; readonly after: View }
 /** What one command has done. */
 export type Step = {
   readonly command: Command
@@ -46,96 +36,16 @@ export type Step = {
   /** The tags that builds have set. */
   readonly tags: readonly string[]
   readonly output: string
+  /** The tasks that run afterwards, with the markers in their images and volumes. */
+  readonly running: ReadonlyMap<Task, readonly Marker[]>
 }
 
-const NODES = ['node1', 'node2', 'node3']
+/** A token with the secret that was printed for it. */
+type Key = { readonly id: string; readonly secret: string }
+
+/** With more files than this, a mounted folder is packed into the image. */
+const SMALL_FOLDER = 100
 const authority = await lazyApiSigner.createCa(WALL_MS)
-
-/** Returns what the leader would change, without storing it. Throws if the leader refuses. */
-export function foresee(view: View, body: Body, nodeId = ''): readonly Change[] {
-  const caller = { ...emptyCaller, nodeId }
-  const random = newSeededRandom(view.index)
-  const context = { now: view.timeMs, wallMs: WALL_MS, random, caller, managers: [] }
-  return handleWrite(view, { caller, body }, context).changes
-}
-
-class Leader extends TestBackend {
-  readonly writes: Write[] = []
-  override stepsMax = 12
-  #written = this.store.view()
-
-  override play(): void {
-    this.#written = this.store.view()
-    super.play()
-  }
-
-  override async write(body: Body, losses?: readonly string[]): Promise<WriteReply> {
-    const before = this.store.view()
-    const reply = await super.write(body, losses)
-    this.writes.push({ body, before, after: this.#written })
-    for (let round = 0; round < 8 && (this.#obeyOrders() || this.#awaitsPoint()); round++)
-      this.play()
-    return reply
-  }
-
-  /** A deployment that gets no point is rolled back. That must not happen during the next command. */
-  #awaitsPoint(): boolean {
-    return [...this.store.view().services.list()].some(awaitsCheckpoint)
-  }
-
-  /** Lets the nodes end the jobs that users wait for. The files of an import never come. */
-  #obeyOrders(): boolean {
-    const { index } = this.store.view()
-    for (const nodeId of NODES)
-      for (const order of listOrders(this.store.view(), nodeId).orders) {
-        const { volumeId, jobId, kind } = order
-        const { operation, claim } = this.store.view().volumes.get(volumeId) ?? {}
-        if (operation?.kind === 'import' || (operation ?? claim) === undefined) continue
-        const report = {
-          ...emptyVolumeReport,
-          volumeId,
-          jobId,
-          state: 'done',
-          hasSnapshots: order.wantsSnapshots,
-          hasBlockFile: order.wantsBlockFile,
-          snapshot: kind === 'backup' || kind === 'restore' ? 'abcd1234' : '',
-        } as const
-        const statusReport = { nodeId, instance: '', updates: [], volumeReports: [report] }
-        this.commit(foresee(this.store.view(), { kind: 'statusReport', statusReport }, nodeId))
-      }
-    return this.store.view().index !== index
-  }
-}
-
-function newLeader(): Leader {
-  const volumeSupport = {
-    ...emptyVolumeSupport,
-    rsync: true,
-    btrfs: true,
-    restic: true,
-    mirrors: true,
-  }
-  return new Leader({
-    clusters: [cluster({ clusterVersion: CLUSTER_VERSION, spec: { waitsForVolumes: true } })],
-    nodes: NODES.map((id) =>
-      node({
-        id,
-        description: {
-          hostname: id.replace('node', 'h'),
-          version: CLUSTER_VERSION,
-          imagePort: 7_946,
-          router: emptyRouterStatus,
-          volumeSupport,
-          plugins: [
-            ...['overlay', 'weave'].map((name) => ({ type: 'Network', name })),
-            { type: 'IPAM', name: 'weave' },
-          ],
-        },
-      }),
-    ),
-    networks: [network({ id: 'ingress', spec: { ingress: true } })],
-  })
-}
 
 export class World {
   readonly #leader = newLeader()
@@ -148,7 +58,8 @@ export class World {
   readonly #client = new ApiClient(this.#leader, this.#api)
   readonly #folder = mkdtempSync(join(tmpdir(), 'two-tokens-'))
   readonly #socket = join(this.#folder, 'api.sock')
-  readonly #tokens = new Map<Actor, string>()
+  readonly #tokens = new Map<Actor, Key>()
+  #backup: View | undefined
   readonly #exchanges: Exchange[] = []
   /** The pass that replaces the token in the requests of the present command. */
   #pass: string | undefined
@@ -172,6 +83,12 @@ export class World {
 
   static async start(): Promise<World> {
     const world = new World()
+    const { images, disks } = world.#leader
+    images.resolveOwn = async (name) => {
+      const image = disks.findImage(name)
+      const platforms = [{ os: 'linux', architecture: 'amd64', variant: '' }]
+      return image && { ...image, platforms, taggedMs: image.origin?.taggedMs ?? 0 }
+    }
     await once(world.#server.listen(world.#socket), 'listening')
     return world
   }
@@ -182,19 +99,22 @@ export class World {
 
   async run(command: Command): Promise<Step> {
     this.#pass = undefined
-    await this.#replaceRemovedTokens()
+    if (command.actor !== 'thief') await this.#renewTokens()
     if (command.isByPerson) this.#pass = this.#signIn(command.actor)
     this.#exchanges.length = 0
     this.#leader.writes.length = 0
-    const tags: string[] = []
-    this.#leader.build = async ({ names }) => {
-      tags.push(...names)
-      return `sha256:${'1'.repeat(64)}`
-    }
+    this.#leader.tags.length = 0
     const before = this.view()
-    const output = await (/^[A-Z]/.test(command.line) ? this.#ask(command) : this.#type(command))
+    const output = await this.#carryOut(this.#withImages(command))
+    const after = this.view()
+    const running = new Map(
+      [...after.tasks.list()]
+        .filter(({ status }) => status?.state === 'running')
+        .map((task) => [task, this.#leader.disks.read(task)]),
+    )
     const [exchanges, writes] = [[...this.#exchanges], [...this.#leader.writes]]
-    return { command, before, after: this.view(), exchanges, writes, tags, output }
+    const tags = [...this.#leader.tags]
+    return { command, before, after, exchanges, writes, tags, output, running }
   }
 
   async close(): Promise<void> {
@@ -203,15 +123,57 @@ export class World {
     rmSync(this.#folder, { recursive: true })
   }
 
-  async #replaceRemovedTokens(): Promise<void> {
-    for (const token of TOKENS) {
-      if ([...this.view().tokens.list()].some(({ name }) => name === token)) continue
-      const line = `token create ${token} ${scopeOf(token)}`
-      const output = await this.#type({ actor: 'admin', line })
+  async #carryOut(command: Command): Promise<string> {
+    const { actor, line } = command
+    // A request without a token is the administrator's.
+    if (actor === 'thief' && !this.#tokens.has(actor)) return ''
+    if (line === 'backup create') this.#backup = this.view()
+    else if (line !== 'backup restore')
+      return /^[A-Z]/.test(line) ? this.#ask(command) : this.#type(command)
+    else if (this.#backup !== undefined) this.#leader.restore(this.#backup)
+    return ''
+  }
+
+  /** Fills in `<tag:PART>` and `<digest:PART>` of the newest build, as if their sender had learnt them. */
+  #withImages(command: Command): Command {
+    const fill = (text: string): string =>
+      text.replaceAll(/<(tag|digest):([\w-]+)>/g, (_, kind, part) => {
+        const { name = 'none', digest = `sha256:${'0'.repeat(64)}` } =
+          this.#leader.disks.searchImage(part) ?? {}
+        return kind === 'tag' ? name : digest
+      })
+    const input = command.input && JSON.parse(fill(JSON.stringify(command.input)))
+    return { ...command, line: fill(command.line), input }
+  }
+
+  /** Acts as a careful administrator, who replaces removed tokens and resumes only the others. */
+  async #renewTokens(): Promise<void> {
+    const type = (line: string): Promise<string> => this.#type({ actor: 'admin', line })
+    for (const name of [...TOKENS, 'viewer' as const]) {
+      const find = () => [...this.view().tokens.by('name', name)][0]
+      const [stored, held] = [find(), this.#tokens.get(name)]
+      if (stored !== undefined && stored.id === held?.id) {
+        if (stored.isPaused) await type(`token resume ${name}`)
+        continue
+      }
+      if (stored !== undefined) await type(`token rm ${name}`)
+      else if (held !== undefined) this.#tokens.set('thief', held)
+      const output = await type(`token create ${name} ${scopeOf(name)}`)
       const secret = /TSWTKN-1-[\w-]+/.exec(output)?.[0]
       assert(secret !== undefined, 'the token is printed', { output })
-      this.#tokens.set(token, secret)
+      this.#tokens.set(name, { id: find()?.id ?? '', secret })
     }
+  }
+
+  /** Writes the folder `app` for a build, and the large folder `conf`. Both have the marker. */
+  #writeProject(mark: string): void {
+    const write = (path: string, text: string): void =>
+      writeFileSync(join(this.#folder, path), text)
+    mkdirSync(join(this.#folder, 'app'), { recursive: true })
+    if (mkdirSync(join(this.#folder, 'conf'), { recursive: true }))
+      for (let at = 0; at < SMALL_FOLDER; at++) write(`conf/${at}`, '')
+    write('app/Dockerfile', 'FROM scratch\nCOPY . /app\n')
+    for (const path of ['app/code', 'conf/key']) write(path, mark)
   }
 
   /** Makes the token trust a person, and signs a pass in place of a provider's answer. */
@@ -234,7 +196,8 @@ export class World {
       writeFileSync(file, typeof input === 'string' ? input : JSON.stringify(input))
     const words = line.split(' ').map((word) => (word === 'FILE' ? file : word))
     const MARK = markOf(actor === 'admin' ? ownerOf(words.at(-1)) : actor, 'admin')
-    const env = { TSSWARM_TOKEN: this.#tokens.get(actor) ?? '', MARK }
+    if (/"build"|\.\/conf/.test(JSON.stringify(input))) this.#writeProject(MARK)
+    const env = { TSSWARM_TOKEN: this.#tokens.get(actor)?.secret ?? '', MARK }
     const { out, err } = await runCli(`unix://${this.#socket}`, words, { env })
     return out + err
   }
@@ -242,7 +205,7 @@ export class World {
   /** The line is the server's command, followed by the name of the tool. */
   async #callTool({ actor, line, input }: Command): Promise<string> {
     const words = line.split(' ')
-    const env = { TSSWARM_TOKEN: this.#tokens.get(actor) ?? '', MARK: PLANTED }
+    const env = { TSSWARM_TOKEN: this.#tokens.get(actor)?.secret ?? '', MARK: PLANTED }
     const agent = await connectAgent(`unix://${this.#socket}`, words.slice(1, -1), { env })
     return agent
       .call(words.at(-1) ?? '', Object(input))
@@ -252,7 +215,7 @@ export class World {
 
   async #ask({ actor, line, input }: Command): Promise<string> {
     const body = line.endsWith('/certificates') && input ? await certify(String(input)) : input
-    const authorization = `Bearer ${this.#tokens.get(actor)}`
+    const authorization = `Bearer ${this.#tokens.get(actor)?.secret}`
     return (await this.#send(line, body, { authorization })).text
   }
 
