@@ -309,11 +309,13 @@ test('a mirror gets the ports that no service has kept, and doctor names that se
   expect(findTitles()).toContain(title)
 })
 
-test('a failover also replaces a task whose restart policy is none', () => {
+test('a failover also replaces a server whose restart policy is none', () => {
   const swarm = newSwarm()
   swarm.update('db', { settings, task: { restart: { condition: 'none' } } })
   swarm.pass(MINUTE_MS)
   expect(swarm.where('db')).toEqual(['n1'])
+  const activity = { listeningPorts: [5432], volumeUse: '', unansweredPorts: [] }
+  swarm.report(defined(swarm.running('db')[0], 'the task').id, 'running', { activity })
 
   swarm.turn('n1', 'down')
   swarm.pass(MINUTE_MS)
