@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { emptyActivity } from '../../proto/gen/objects.ts'
 import type { OperationPhase } from '../../proto/gen/volumes.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 
@@ -56,8 +57,10 @@ describe('a move', () => {
     ['a restart delay', { restart: { delayMs: HOUR_MS } }],
     ['no restarts', { restart: { condition: 'none' } }],
     ['a fence', { disconnect: { stopAfterMs: 10_000 } }],
-  ])('starts a task with %s at once', (_name, task) => {
+  ])('starts a server with %s at once', (_name, task) => {
     const swarm = withDatabase({ task })
+    const activity = { ...emptyActivity, listeningPorts: [5432] }
+    swarm.report(defined(swarm.running('db')[0], 'the task').id, 'running', { activity })
     swarm.pass(MINUTE_MS)
     const { now } = swarm
 

@@ -135,7 +135,8 @@ function testObjects(release: string, { get, moved }: ReturnType<typeof useHosts
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
     for (const [list, path] of Object.entries(LISTS)) {
       const expected = listExpected(release, list).map(withoutBridgeSubnet).map(withoutStamps)
-      expect(byId(await get(name, path)), list).toMatchObject(byId(expected))
+      const migrated = list === 'notify-ls' ? expected.map(withoutDefaultLogs) : expected
+      expect(byId(await get(name, path)), list).toMatchObject(byId(migrated))
     }
     expect(byId(member(await get(name, '/tsswarm/v1/routes'), 'Routes'))).toMatchObject(
       byId(listExpected(release, 'route-ls')),
@@ -376,6 +377,11 @@ function toLasting(volumes: readonly Json[]): unknown {
  */
 function withoutBridgeSubnet({ IPAM, ...rest }: Json): Json {
   return IPAM === undefined || rest['Id'] === 'bridge' ? rest : { ...rest, IPAM }
+}
+
+/** A migration ends the log lines that a destination got by default. */
+function withoutDefaultLogs(destination: Json): Json {
+  return destination['Type'] === 'ntfy' ? destination : { ...destination, Logs: false }
 }
 
 /** Leaves out when an object was last written, because a migration may have written it. */
