@@ -431,6 +431,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     body: { Role: 'deploy' },
     also: { 400: { body: {} } },
   },
+  'POST /tsswarm/v1/tokens/{name}/resume': { id: 'ci' },
   'DELETE /tsswarm/v1/tokens/{name}': { id: 'ci' },
   'POST /tsswarm/v1/passes': {
     body: RENEWAL,

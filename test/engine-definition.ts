@@ -63,8 +63,8 @@ const BESIDE: readonly RegExp[] = [
   /\.RestartPolicy\.MaxDelay$/,
   /\.TaskTemplate\.Disconnect$/,
   /Spec\.Volumes$/,
-  /\.Ports\[?.*\.(?:Interface|Address|PreserveSource)$/,
-  /^GET \/services.*\.ClosedPorts$/,
+  /\.Ports\[?.*\.(?:Interface|Address|PreserveSource|Private)$/,
+  /^GET \/services.*\.(?:ClosedPorts|PrivatePortsOpenOn)$/,
   /^GET \/services\/\{id\}\.RegistryLogin$/,
   /^GET \/networks\/\{id\}\.Warnings$/,
 ]

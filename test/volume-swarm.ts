@@ -285,6 +285,12 @@ export class VolumeSwarm extends Orchestration {
       .map(({ status }) => (status?.error ?? '').replace(/^no suitable node \((.*)\)$/, '$1'))
   }
 
+  /** Lets the service's running tasks open a port, so that they count as servers. */
+  listen(name: string): void {
+    const activity = { listeningPorts: [5432], volumeUse: '', unansweredPorts: [] }
+    for (const { id } of this.running(name)) this.report(id, 'running', { activity })
+  }
+
   /** Ends the service's first running task. */
   exit(name: string, state: 'failed' | 'complete' = 'failed'): void {
     this.report(defined(this.running(name)[0], 'a task runs').id, state)

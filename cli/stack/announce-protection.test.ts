@@ -19,7 +19,8 @@ import {
 
 const FILE = `services:
   web: { image: nginx, ports: ["8080:80"], depends_on: [a-database-with-a-very-long-name] }
-  a-database-with-a-very-long-name: { image: postgres, ports: ["5432:5432"], volumes: [data:/d] }
+  a-database-with-a-very-long-name:
+    { image: postgres, ports: ["81:81"], volumes: [data:/d], x-tsswarm: { routes: ["a.test:81"] } }
 volumes: { data: }
 `
 

@@ -175,6 +175,7 @@ describe.each(['none', 'on-failure'] as const)(
 
     test('that is a server runs again, even if its new version has ended with 0', () => {
       const swarm = new CheckpointSwarm().protect().open(services)
+      swarm.listen('shop_migrate')
       swarm.deploy('v2', services)
       finish(swarm)
       if (swarm.service('shop_migrate').spec?.task?.container?.image === 'v2') rollBack(swarm)

@@ -314,8 +314,7 @@ test('a failover also replaces a server whose restart policy is none', () => {
   swarm.update('db', { settings, task: { restart: { condition: 'none' } } })
   swarm.pass(MINUTE_MS)
   expect(swarm.where('db')).toEqual(['n1'])
-  const activity = { listeningPorts: [5432], volumeUse: '', unansweredPorts: [] }
-  swarm.report(defined(swarm.running('db')[0], 'the task').id, 'running', { activity })
+  swarm.listen('db')
 
   swarm.turn('n1', 'down')
   swarm.pass(MINUTE_MS)

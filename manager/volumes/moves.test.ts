@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { emptyActivity } from '../../proto/gen/objects.ts'
 import type { OperationPhase } from '../../proto/gen/volumes.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 
@@ -59,8 +58,7 @@ describe('a move', () => {
     ['a fence', { disconnect: { stopAfterMs: 10_000 } }],
   ])('starts a server with %s at once', (_name, task) => {
     const swarm = withDatabase({ task })
-    const activity = { ...emptyActivity, listeningPorts: [5432] }
-    swarm.report(defined(swarm.running('db')[0], 'the task').id, 'running', { activity })
+    swarm.listen('db')
     swarm.pass(MINUTE_MS)
     const { now } = swarm
 

@@ -114,6 +114,7 @@ describe('a backup', () => {
     'with a stop restarts the task on a home that is %s, after the result "%s"',
     (availability, error) => {
       const swarm = withDatabase({ task: { restart: { condition: 'none' } } })
+      swarm.listen('db')
       swarm.pass(MINUTE_MS)
       swarm.setAvailability('n1', availability)
       swarm.failing.set('backup', error)
