@@ -79,6 +79,19 @@ describe('a new route without options', () => {
   })
 })
 
+test.each([
+  [['web.test,allow=10.0.0.1'], 403],
+  [['web.test', 'web.test/admin,allow=10.0.0.1'], 403],
+  [['web.test,compress'], 200],
+])('a task that comes with the routes %j answers only behind them', async (web, status) => {
+  // This reload puts the next one off.
+  await world.serve({ services: { web: ['web.test,rate=9/s'] } }, tasks.slice(1, 2))
+
+  await world.setRoutes({ services: { web } }, tasks.slice(2, 3))
+
+  expect((await world.ask('https://web.test/admin')).status).toBe(status)
+})
+
 test('among many routes, each request is counted once, and a changed task survives a crash', async () => {
   const idle = Array.from({ length: 20 }, (_, at) => `idle${at}.test`)
   await world.serve({ services: { app: idle, web: ['web.test'] } }, tasks.slice(0, 2))

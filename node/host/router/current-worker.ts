@@ -112,6 +112,11 @@ export class CurrentWorker {
     return this.#isOutdated ? undefined : this.#served?.version
   }
 
+  /** The routes that the worker has, if they are known. */
+  get servedPlan(): RoutePlan | undefined {
+    return this.#served?.plan
+  }
+
   /** Returns the plan with the names of the backends that serve its routes in this worker. */
   rename(plan: RoutePlan): RoutePlan {
     const lent = this.#served?.lent

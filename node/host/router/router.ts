@@ -13,6 +13,7 @@ import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
+import { admitTasks } from '../../../engine/router/new-guards.ts'
 import {
   getReloadPauseMs,
   listSurplus,
@@ -418,9 +419,11 @@ export class Router {
 
   #planServers(plan: RoutePlan, input: RouterInput): ServerPlan {
     const settings = { ...input.table.settings, ...this.#leaving(input) }
-    const key = [plan, input, settings.isLeaving]
+    const served = this.#worker?.servedPlan
+    const key = [plan, input, settings.isLeaving, served]
     if (this.#planned?.key.every((each, at) => each === key[at])) return this.#planned.servers
-    this.#tasks = groupTasks(input.endpoints, this.#tasks)
+    const plans = { served, wanted: this.#plans.plan(input.table).plan }
+    this.#tasks = groupTasks(admitTasks(plans, input.endpoints, this.#tasks.endpoints), this.#tasks)
     const servers = planServers(plan, { ...input.table, settings }, this.#tasks)
     this.#planned = { key, servers }
     return servers
