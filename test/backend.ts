@@ -168,6 +168,7 @@ export class TestBackend implements Backend {
   noticeError = ''
   /** Lowering this saves time if a loop always has a timer, as that of volumes does. */
   stepsMax: number = STEPS_MAX
+  readonly #leaderView = {}
   readonly #watchers = new Set<() => void>()
   readonly #loops = new ControlLoops(newLoops())
   #now = 1_000
@@ -357,7 +358,8 @@ export class TestBackend implements Backend {
   }
 
   #handle(request: WriteRequest): Handled {
-    return handleWrite(this.store.view(), request, {
+    // A leader's view is one object that changes, so a handler must not remember anything by it.
+    return handleWrite(Object.assign(this.#leaderView, this.store.view()), request, {
       now: this.#now,
       wallMs: WALL_MS,
       random: this.#random,

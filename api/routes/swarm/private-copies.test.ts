@@ -352,3 +352,13 @@ test('the backup of a copy is restored only with its mark, although the swarm ha
   expect(world.visit('x.test')).toBe('refused')
   expect(world.audited.findLast(({ DataFrom }) => DataFrom === 'shop')?.Action).toContain('restore')
 })
+
+test('a private copy keeps no other site from getting an open route', async () => {
+  const world = await World.start()
+  await world.preview({ ...WITH_DATA, ...ROUTED })
+
+  const solo = { ...specOf('blog', 'web'), ...routed('blog', 'solo.test:80') }
+  await world.succeed('POST /services/create', solo)
+
+  expect([world.visit('solo.test'), world.visit('pr.test')]).toEqual(['open', 'refused'])
+})

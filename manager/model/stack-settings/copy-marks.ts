@@ -14,6 +14,7 @@ import {
   type VolumeRestore,
 } from '../../../proto/gen/volumes.ts'
 import { mayExpandTo } from '../../../rules/volume-mounts.ts'
+import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
 import { findCurrentStatus } from '../update-status.ts'
@@ -22,7 +23,13 @@ import { findPreview, listPrefixes, listPreviews } from './previews.ts'
 
 export type Mark = Pick<PreviewCopy, 'source' | 'earlierSources' | 'passwordHash' | 'isPublic'>
 
-const known = new WeakMap<View, Copies>()
+const TABLES = ['stackSettings', 'volumes', 'nodes'] as const
+const getMarks = newDerived(TABLES, readMarks)
+/** Remembers the copies of each stack, because many services ask for them. */
+const getKnownNames = newDerived(
+  ['services', ...TABLES],
+  () => new Map<string, readonly string[]>(),
+)
 
 /** No password has this hash. */
 export const LOCKED: string = `$5$locked$${'.'.repeat(43)}`
@@ -103,30 +110,33 @@ function withMark(view: View, volume: SwarmVolume, mark: Mark | undefined): Swar
 }
 
 export function getCopies(view: View): Copies {
-  return known.getOrInsertComputed(view, () => new Copies(view))
+  return new Copies(view)
 }
 
-/** Answers from one state of the store. It remembers each stack, so it suits many services. */
+function readMarks(view: View): ReadonlyMap<string, Mark> {
+  const names = [
+    ...[...view.volumes.by('copied', 'copied')].map(({ name }) => name),
+    ...listPreviews(view).flatMap(({ preview }) => preview.data?.copies.map((c) => c.name) ?? []),
+    ...[...view.nodes.list()].flatMap((node) => [
+      ...(node.description?.volumeSupport?.copySources.keys() ?? []),
+    ]),
+  ]
+  return new Map(
+    [...new Set(names)].flatMap((name) => {
+      const mark = findMark(view, name)
+      return mark === undefined ? [] : [[name, mark] as const]
+    }),
+  )
+}
+
+/** Answers from the present state of a view, so it must not be kept. */
 class Copies {
   readonly #view: View
-  readonly #stored: readonly SwarmVolume[]
-  readonly #marks = new Map<string, Mark>()
-  readonly #ofStacks = new Map<string, readonly string[]>()
+  readonly #marks: ReadonlyMap<string, Mark>
 
   constructor(view: View) {
     this.#view = view
-    this.#stored = [...view.volumes.by('copied', 'copied')]
-    const names = [
-      ...this.#stored.map(({ name }) => name),
-      ...listPreviews(view).flatMap(({ preview }) => preview.data?.copies.map((c) => c.name) ?? []),
-      ...[...view.nodes.list()].flatMap((node) => [
-        ...(node.description?.volumeSupport?.copySources.keys() ?? []),
-      ]),
-    ]
-    for (const name of new Set(names)) {
-      const mark = findMark(view, name)
-      if (mark !== undefined) this.#marks.set(name, mark)
-    }
+    this.#marks = getMarks(view)
   }
 
   get isEmpty(): boolean {
@@ -136,10 +146,10 @@ class Copies {
   /** Returns the names of the copies that the stack owns or mounts. */
   listNames(stack: string): readonly string[] {
     if (this.isEmpty) return []
-    return this.#ofStacks.getOrInsertComputed(stack, () => [
+    return getKnownNames(this.#view).getOrInsertComputed(stack, () => [
       ...new Set([
         ...(findPreview(this.#view, stack)?.data?.copies.map(({ name }) => name) ?? []),
-        ...this.#stored
+        ...[...this.#view.volumes.by('copied', 'copied')]
           .filter(({ labels, isForgotten }) => !isForgotten && labels.get(STACK_LABEL) === stack)
           .map(({ name }) => name),
         ...listStackServices(this.#view, stack).flatMap(({ spec }) =>
