@@ -163,8 +163,10 @@ export interface Backend {
   foreseeRefusal?(body: PlannedWrite, wallMs: number): Promise<string | undefined>
   /** Returns the data that a preview would get. Only the backend of a limited caller has it. */
   foreseeData?(request: StackDeploy, wallMs: number): Promise<PreviewData | undefined>
-  /** Returns a JSON text without values. Only the backend of a caller who may not see them has it. */
+  /** Returns a JSON text without the values that the caller may not see. Only a limited backend has it. */
   readonly hideValues?: (text: string) => Promise<string>
+  /** Throws if the caller may see these tasks, but not their logs. */
+  readonly checkLogs?: (subject: LogsSubject) => Promise<void>
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
    * `nowMs` is the current time, from the same clock as the reports' timestamps. `untilFilled` gives
@@ -348,6 +350,8 @@ export type LogsRequest = {
   }
   readonly signal: AbortSignal
 }
+
+export type LogsSubject = Pick<LogsRequest, 'taskIds' | 'serviceId' | 'search'>
 
 export type LogEvent =
   | {

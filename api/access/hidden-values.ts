@@ -37,8 +37,7 @@ const hiders = new Map<string, Hide>()
 
 /** Returns a JSON text without values. `view` is the whole state, which only a manager has. */
 export function hideValues(text: string, view: View | undefined): string {
-  const stacks = new Set(Array.from(text.matchAll(STACK), ([, name = '']) => name))
-  const hide = view && findHider(view, [...stacks])
+  const hide = view && findHider(view, listNamedStacks(text))
   // The tasks of a service repeat its fields.
   const known = new Map<string, string>()
   return text.replace(HASH, HIDDEN).replace(FIELD, (field, key: string, value: string) =>
@@ -47,6 +46,11 @@ export function hideValues(text: string, view: View | undefined): string {
       return hideText ? `"${key}":${JSON.stringify(mapTexts(JSON.parse(value), hideText))}` : field
     }),
   )
+}
+
+/** Returns the stacks that the labels in a JSON text name. */
+export function listNamedStacks(text: string): readonly string[] {
+  return [...new Set(Array.from(text.matchAll(STACK), ([, name = '']) => name))]
 }
 
 function chooseHide(

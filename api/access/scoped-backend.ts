@@ -22,10 +22,11 @@ import { asOwner } from '../../manager/model/following/owner.ts'
 import { getPasswordData } from '../../manager/model/logins/rights.ts'
 import { checkBackupListing } from '../../manager/requests/restricted-volumes.ts'
 import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped-view.ts'
-import type { Backend } from '../backend.ts'
+import type { Backend, LogsSubject } from '../backend.ts'
 import { foreseeRefusal } from '../stacks/foreseen-refusal.ts'
 import { newPlanContext } from '../stacks/plan-context.ts'
 import { foreseeData } from '../stacks/preview-data.ts'
+import { checkCopiedLogs, isOfCopiedStack } from './copied-stacks.ts'
 import { hideValues } from './hidden-values.ts'
 
 /** The kinds of requests that can add an entry to the history of a service or stack, now or later. */
@@ -47,6 +48,8 @@ export function scopeBackend(
   caller: ApiCaller,
   countStream: () => () => void,
 ): Backend {
+  const findWholeView = async () =>
+    backend.local().isManager ? backend.read('stale').catch(ignoreRefusal) : undefined
   return override(backend, {
     read: async (consistency) => scopeView(await backend.read(consistency), caller),
     write: (body) => backend.write(asOwner(caller, body)),
@@ -112,12 +115,16 @@ export function scopeBackend(
       checkUnscoped(caller, 'read metrics')
       return backend.metrics()
     },
-    ...(!maySeeValues(caller) && {
-      hideValues: async (text: string) =>
-        hideValues(
-          text,
-          backend.local().isManager ? await backend.read('stale').catch(ignoreRefusal) : undefined,
-        ),
+    ...((isScoped(caller) || !maySeeValues(caller)) && {
+      hideValues: async (text: string) => {
+        const view = await findWholeView()
+        const isShown = maySeeValues(caller) && !(view && isOfCopiedStack(view, caller, text))
+        return isShown ? text : hideValues(text, view)
+      },
+      checkLogs: async (subject: LogsSubject) => {
+        const view = await findWholeView()
+        if (view !== undefined) checkCopiedLogs(view, caller, subject)
+      },
     }),
     ...scopeHost(backend, caller),
   })

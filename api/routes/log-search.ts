@@ -49,6 +49,7 @@ export const logSearchRoute: Route = serveRaw('GET /logs', async (api, ask, inpu
   checkInput(stack, references, grep, extent.tail)
   const view = await readView(api, ask)
   const subject = findSubject(view, stack, references)
+  await api.backend.checkLogs?.(toRequest(subject, stack, grep))
   // Only the nodes know whether a removed service has existed.
   for (const name of listUnknown(view, subject, stack, references)) {
     const alone = findSubject(view, stack, name === '' ? [] : [name])

@@ -96,16 +96,21 @@ export function readPastOutput(
   return (signal) => streamLogs(api, { ...request, signal }, { ...format, tasks: new Map() })
 }
 
-function showLogsOf(api: Api, ask: ApiRequest, task: Task, ownerId: string | undefined): Answer {
+function showLogsOf(
+  api: Api,
+  ask: ApiRequest,
+  task: Task,
+  ownerId: string | undefined,
+): Promise<Answer> {
   const hasTerminal = task.spec?.container?.tty ?? false
   return showLogs(api, ask, { tasks: [task], serviceId: '', ownerId, hasTerminal })
 }
 
-function showLogs(
+async function showLogs(
   api: Api,
   ask: ApiRequest,
   { tasks, serviceId, ownerId, hasTerminal }: Subject,
-): Answer {
+): Promise<Answer> {
   const { query, version } = ask
   const extent = readExtent(api, query, ownerId === undefined)
   const wanted = {
@@ -118,6 +123,7 @@ function showLogs(
   }
   if (!wanted.stdout && !wanted.stderr)
     throw refusal('Bad parameters: you must choose at least one stream')
+  await api.backend.checkLogs?.(wanted)
   const format = {
     ownerId,
     isFramed: !hasTerminal,

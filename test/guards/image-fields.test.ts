@@ -37,6 +37,8 @@ const FIELDS: Readonly<Record<string, readonly [string, (text: string) => unknow
 }
 /** These fields choose an image's files. `test/e2e/hostile-image.test.ts` falsifies them. */
 const OF_FILES = ['platform', 'diffIds']
+/** No container gets these fields. A false stack only narrows who may run the image. */
+const OF_BUILDS = ['shell', 'stack']
 
 const backend = await newCallBackend()
 const client = new ApiClient(backend)
@@ -74,7 +76,7 @@ test('the list has every field that is read from an image', () => {
   const own = { mediaType: 'a', digest: blob.digest, sizeBytes: 1 }
 
   expect(Object.keys(parseImageConfig(encode({}), 'it')).sort()).toEqual(
-    [...Object.keys(FIELDS), ...OF_FILES, 'shell'].sort(),
+    [...Object.keys(FIELDS), ...OF_FILES, ...OF_BUILDS].sort(),
   )
   expect(parseManifest(encode({ config: blob, layers: [blob], subject: blob }), 'it')).toEqual({
     config: own,

@@ -362,3 +362,27 @@ test('a private copy keeps no other site from getting an open route', async () =
 
   expect([world.visit('solo.test'), world.visit('pr.test')]).toEqual(['open', 'refused'])
 })
+
+test.each([
+  [[], false],
+  [['data-from=shop'], true],
+])('a token with the grants %j reads the values and logs of a copy: %s', async (Grants, may) => {
+  const world = await World.start()
+  const ci = await world.asNew({ ...CI, Grants })
+  await world.succeed(`POST ${STACKS}/shop-pr-2`, { ...toBody('shop-pr-2'), ...PREVIEW })
+  await world.preview()
+  const isShown = async (path: string) => (await ci(`GET ${path}`)).text.includes('hunter2')
+  const readLogs = async (path: string) => (await ci(`GET ${path}`)).status === 200
+
+  const seen = [
+    await isShown('/services/shop-pr-1_db'),
+    await isShown('/tasks'),
+    await isShown(`${STACKS}/shop-pr-1/file`),
+    await readLogs('/services/shop-pr-1_db/logs?stdout=1'),
+    await readLogs('/tsswarm/v1/logs?stack=shop-pr-1'),
+  ]
+
+  expect(seen).toEqual(seen.map(() => may))
+  expect(await isShown('/services/shop-pr-2_db')).toBe(true)
+  expect(await readLogs('/services/shop-pr-2_db/logs?stdout=1')).toBe(true)
+})

@@ -11,7 +11,7 @@ import { Budget } from '../../../lib/compose/budget.ts'
 import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
-import { checkMay } from '../../../manager/model/access/access.ts'
+import { checkMay, maySeeValues } from '../../../manager/model/access/access.ts'
 import { CLAIMS } from '../../../manager/model/claims/table.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
@@ -42,7 +42,7 @@ import { withDigest } from '../images/registries.ts'
 /** Parsing a Compose file blocks the main thread. These two size limits keep that time short. */
 const FILE_BYTES_MAX = 256 * 1024
 const BUDGET_CHARACTERS = 800_000
-const ONLY_NAMES = 'the values of variables are hidden, because your role may not change the stack'
+const ONLY_NAMES = 'the values of variables are hidden, because you may not change the stack'
 
 type Edit = Input<'POST /stacks/:name/file/deploy'>
 
@@ -53,8 +53,9 @@ export const stackFileRoutes: readonly Route[] = [
     )
     const view = await readView(api, ask)
     const revision = listRevisions(view, name)[0]?.revision ?? 0
-    if (api.backend.hideValues !== undefined) {
-      const shown = await api.backend.hideValues(JSON.stringify(describeStack(view, name)))
+    const whole = JSON.stringify(describeStack(view, name))
+    const shown = (await api.backend.hideValues?.(whole)) ?? whole
+    if (shown !== whole || !maySeeValues(ask.caller)) {
       const file = await api.backend.runPlan(() => exportProject(name, JSON.parse(shown)))
       return { File: file, Revision: revision, Notices: [ONLY_NAMES] }
     }

@@ -8,6 +8,7 @@
 import { type Operation, wasStarted } from '../../../agent/task.ts'
 import type { NetworkTable } from '../../../engine/network/swarm/network-table.ts'
 import { isEqual } from '../../../lib/equal.ts'
+import { newSeededRandom, type Random } from '../../../lib/random.ts'
 import type {
   CommittedEntry,
   MainEvent,
@@ -22,6 +23,8 @@ import {
   NO_BYTES,
   type Snapshot,
 } from '../../../manager/raft/message.ts'
+import { pauseTokens, replaceJoinTokens } from '../../../manager/restore/paused-access.ts'
+import { Draft } from '../../../manager/store/draft.ts'
 import { newEntry } from '../../../manager/store/entry.ts'
 import { SnapshotReader } from '../../../manager/store/snapshot.ts'
 import { Store } from '../../../manager/store/store.ts'
@@ -242,7 +245,7 @@ export class Checkers {
     if (hasAll) {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
-    this.#beginEpoch()
+    this.#beginEpoch(newSeededRandom(node.raftId))
     // After `--force-new-cluster`, the managers know only the tasks in the log of the manager that
     // ran the command. They normally wait for an old container to stop before they start its
     // replacement. They cannot do that for unknown tasks, so the checks must not expect it.
@@ -289,14 +292,18 @@ export class Checkers {
     this.#world.history.restore(({ kind, name }) => findWritten(view, kind, name))
   }
 
-  #beginEpoch(): void {
-    const { index, timeMs, clusters } = this.#reference.view()
-    const changes = [...clusters.list()].map((cluster) => {
-      const object = { ...cluster, epoch: this.#epoch }
-      return { kind: 'update', table: 'clusters', object } as const
-    })
+  #beginEpoch(random: Random): void {
+    const view = this.#reference.view()
+    const { index, timeMs, clusters, nodes } = view
+    const draft = new Draft(view)
+    for (const cluster of clusters.list())
+      draft.apply([
+        { kind: 'update', table: 'clusters', object: { ...cluster, epoch: this.#epoch } },
+      ])
     const wallMs = this.#world.wallMs()
-    this.#reference.apply(index + 1, newEntry(changes, { timeMs, wallMs }))
+    if ([...nodes.list()].filter(({ member }) => member).length > 1)
+      draft.apply([...pauseTokens(view, wallMs), replaceJoinTokens(draft.view, random)])
+    this.#reference.apply(index + 1, newEntry(draft.changes, { timeMs, wallMs }))
     const digest = hex(this.#reference.digest())
     this.#committed.set(index + 1, { term: 0, data: '', digest })
   }
