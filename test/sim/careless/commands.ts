@@ -98,6 +98,7 @@ export const HARMLESS: Lists = {
     ...of('context', 'create ls use inspect rm'),
     ...of('token', 'create update ls rm resume whoami ca'),
     ...of('role', 'create update ls rm'),
+    'stack password',
   ],
   'it is about the traffic to tasks': [
     ...of('route', 'ls inspect update'),
