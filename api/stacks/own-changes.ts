@@ -4,16 +4,21 @@ import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange } from '../../proto/gen/control.ts'
 
 /**
- * Leaves out the services of others that restart because they depend on the stack. Clients wait for
- * each listed service, and would take its failure for that of the deployment. A plan shows them.
+ * Turns the services of others that restart with the stack into warnings. Clients wait for each listed
+ * service, and would take its failure for that of the deployment.
  */
-export function listOwnChanges(
+export function sortChanges(
   view: View,
   stack: string,
   changes: readonly ObjectChange[],
-): readonly ObjectChange[] {
-  return changes.filter(({ kind, id }) => {
+): { readonly own: readonly ObjectChange[]; readonly warnings: readonly string[] } {
+  const { own = [], other = [] } = Object.groupBy(changes, ({ kind, id }) => {
     const service = kind === 'service' ? view.services.get(id) : undefined
-    return service === undefined || findStackName(service) === stack
+    return service === undefined || findStackName(service) === stack ? 'own' : 'other'
   })
+  const warnings = other.map(
+    ({ name }) =>
+      `service ${name}: updated too, but it is not part of stack ${stack}, so the deployment does not wait for it`,
+  )
+  return { own, warnings }
 }

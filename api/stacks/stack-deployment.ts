@@ -43,7 +43,7 @@ import {
 import { withMiddlewareAdvice } from './middleware-advice.ts'
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
-import { listOwnChanges } from './own-changes.ts'
+import { sortChanges } from './own-changes.ts'
 import { newPlanContext } from './plan-context.ts'
 import { throwWithDenials, withRefusal } from './plan-refusal.ts'
 import { dataToJson, foreseeData, readDataRequest } from './preview-data.ts'
@@ -288,13 +288,15 @@ export async function describeReply(
   reply: WriteReply,
 ): Promise<StackChanges> {
   const view = await api.backend.read('linearizable')
+  const { own, warnings: ofOthers } = sortChanges(view, name, reply.objectChanges)
+  const warnings = [...reply.warnings, ...ofOthers]
   return {
     Name: name,
     Revision: listRevisions(view, name)[0]?.revision ?? 0,
     FormerRevision: reply.formerRevision,
-    Changes: listOwnChanges(view, name, reply.objectChanges).map(changeToJson),
+    Changes: own.map(changeToJson),
     Data: findPreviewJson(view, name)?.Data,
     Password: reply.password || undefined,
-    Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,
+    Warnings: warnings.length > 0 ? warnings : undefined,
   }
 }
