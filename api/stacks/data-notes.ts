@@ -28,6 +28,7 @@ import type { Backend } from '../backend.ts'
 import type { ApiRequest } from '../request.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listDiskNotes } from './disk-notes.ts'
+import { listNewEntrances } from './entrance-notes.ts'
 import { listLoginWarnings } from './login-notes.ts'
 import { listMemoryWarnings } from './memory-notes.ts'
 import { listMountWarnings } from './mount-warnings.ts'
@@ -130,6 +131,8 @@ export function describeData(
       ...listMountWarnings(views.later, services, pathsOf),
     ],
     Notes: [
+      // A plan shows them as changed fields.
+      ...(views.before ? listNewEntrances(before, later) : []),
       ...Notes,
       ...disk.Notes,
       ...listPauses(view, views.later, services),

@@ -2,11 +2,12 @@
 import { formatBytes } from '../../lib/amount.ts'
 import { isCode, refusal } from '../../lib/errors.ts'
 import { getShownWallMs } from '../../manager/model/checkpoints/points.ts'
-import { PREVIEW_USER } from '../../manager/model/routes/logins.ts'
-import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
+import { hasOwnLogin, PREVIEW_USER } from '../../manager/model/routes/logins.ts'
+import { getRoutingSpec, listRoutes } from '../../manager/model/routes/routes.ts'
 import { getCopies, isPrivate } from '../../manager/model/stack-settings/copy-marks.ts'
 import { findPreviewData } from '../../manager/model/stack-settings/preview-data.ts'
 import { findPreview } from '../../manager/model/stack-settings/previews.ts'
+import { listStackServices } from '../../manager/model/stacks.ts'
 import { findVolume, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import { handleRestricted } from '../../manager/requests/restricted-write.ts'
 import { handleStackDeploy } from '../../manager/requests/stacks.ts'
@@ -89,18 +90,24 @@ export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
 export function describeAccess(view: View, stack: string, password = ''): readonly string[] {
   const marks = getCopies(view).ofStack(stack)
   const renewal = `"tsswarm stack password ${stack}"`
+  const routes = listStackServices(view, stack).flatMap(({ spec }) => listRoutes(view, spec))
+  const own = routes.filter(hasOwnLogin).length
+  const visitors =
+    own === 0
+      ? `visitors of stack ${stack}`
+      : own < routes.length
+        ? `on the routes without a login of their own, visitors of stack ${stack}`
+        : `each route of stack ${stack} has its own login. Only on a later route without one, visitors`
   if (password !== '')
     return [
-      `visitors of stack ${stack} log in as ${PREVIEW_USER} with the password ${password}. It is shown only now, and ${renewal} makes a new one`,
+      `${visitors} log in as ${PREVIEW_USER} with the password ${password}. It is shown only now, and ${renewal} makes a new one`,
     ]
   if (marks.length === 0) return []
   const hasLogin = getRoutingSpec(view).previewLogin !== ''
   if (hasLogin && (marks.some(isPrivate) || findPreview(view, stack)))
     return [`visitors of stack ${stack} must pass the login of previews`]
   return marks.some(isPrivate)
-    ? [
-        `visitors of stack ${stack} need a password, because it has copied data: ${renewal} makes a new one`,
-      ]
+    ? [`${visitors} need a password, because the stack has copied data: ${renewal} makes a new one`]
     : [`the copied data of stack ${stack} is public: ${renewal} gives it a password`]
 }
 

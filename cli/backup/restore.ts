@@ -67,9 +67,8 @@ export async function restoreSwarm(
       )
     return
   }
-  await untilInterrupted(world, (signal) =>
-    waitForVolumes(given, listNames(plan, 'Volumes', 'backup'), signal),
-  )
+  const awaited = ['backup', 'standby'].flatMap((fate) => listNames(plan, 'Volumes', fate))
+  await untilInterrupted(world, (signal) => waitForVolumes(given, awaited, signal))
   await untilInterrupted(world, (signal) => waitForCopies(given, signal))
   const { notes, failures } = judgeRestoredData(await client.ask('GET /volumes', {}))
   for (const note of notes) world.warn(note)

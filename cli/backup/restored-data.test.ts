@@ -40,3 +40,15 @@ test.each<[Partial<BackupFactsJson>, string | undefined, string | undefined]>([
     failures: failure ? [expect.stringContaining(failure)] : [],
   })
 })
+
+test('a switch to a standby names the kept copy', () => {
+  const Outcomes = [{ Kind: 'promote', Cause: 'newer-copy' }] as const
+  const Copies = [
+    { Epoch: 1, Node: 'h1', IsFound: true },
+    { Epoch: 2, Node: 'h2' },
+  ]
+
+  expect(judgeRestoredData([{ Name: 'db', Labels: {}, Outcomes, Copies }]).notes).toEqual([
+    expect.stringMatching(/db keeps copy 1 on h1, which may have writes.*volume status db/),
+  ])
+})

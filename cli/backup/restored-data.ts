@@ -1,6 +1,6 @@
 /** Judges the volumes' data after a restore of the swarm: whether it fits the code, and the other data. */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import type { VolumeStatus } from '../../rules/api/volume-status.ts'
+import type { CopyJson, VolumeStatus } from '../../rules/api/volume-status.ts'
 import { FIT_LOSS_MS } from '../../rules/data/backup-sets.ts'
 import { formatMinute } from '../volume/phrases.ts'
 
@@ -10,6 +10,7 @@ export type Ending = { readonly notes: readonly string[]; readonly failures: rea
 type Outcome = Pick<VolumeStatus['Outcomes'][number], 'Kind' | 'Cause' | 'Error' | 'BackupFacts'>
 type Volume = Pick<VolumeStatus, 'Name' | 'Labels' | 'OtherCode'> & {
   readonly Outcomes: readonly Outcome[]
+  readonly Copies?: readonly Pick<CopyJson, 'Epoch' | 'Node' | 'IsFound'>[]
 }
 
 /** Returns whether the managers are still choosing a copy that has survived, or putting it in place. */
@@ -25,7 +26,7 @@ export function judgeRestoredData(volumes: readonly Volume[]): Ending {
     const facts = last?.Cause === 'lost-home' ? last.BackupFacts : undefined
     return facts ? { ...facts, name: Name, stack: Labels[STACK_LABEL] ?? '' } : []
   })
-  const notes: string[] = []
+  const notes = volumes.flatMap(nameKeptCopies)
   const failures = volumes.flatMap(({ OtherCode }) => OtherCode ?? [])
   for (const { name, Misfit, NewerAt, CreatedAt } of restored) {
     if (Misfit)
@@ -50,4 +51,12 @@ export function judgeRestoredData(volumes: readonly Volume[]): Ending {
       )
   }
   return { notes, failures }
+}
+
+function nameKeptCopies({ Name, Outcomes, Copies = [] }: Volume): readonly string[] {
+  if (!Outcomes.some(({ Kind, Error: error }) => Kind === 'promote' && !error)) return []
+  return Copies.filter(({ IsFound }) => IsFound).map(
+    ({ Epoch, Node }) =>
+      `WARNING: volume ${Name} keeps copy ${Epoch} on ${Node}, which may have writes that its standby lacked: see 'tsswarm volume status ${Name}'`,
+  )
 }

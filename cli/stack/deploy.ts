@@ -173,7 +173,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   if (faults.length > 0) await throwAllFaults(given, whole, faults)
   const isPreview = isPreviewOf(flags, stored)
   const files = await withLaterFaults(given, whole, () =>
-    withProjectFiles(mapped, context, { client, isPreview }),
+    withProjectFiles(mapped, context, { client, isPreview, dataFrom: expiry.DataFrom }),
   )
   const { objects, uploads } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)

@@ -5,6 +5,7 @@ import {
   emptyStandby,
   emptySwarmVolume,
   emptyVolumeFailure,
+  emptyVolumeOutcome,
   emptyVolumeUsage,
 } from '../../proto/gen/volumes.ts'
 import { TestBackend } from '../../test/backend.ts'
@@ -54,4 +55,19 @@ test.each([
   backend.commit([{ kind: 'create', table: 'volumes', object }])
 
   expect((await cli.run('volume', 'status', 'db')).out).toContain(text)
+})
+
+test('the standby that a restore of the swarm has found is neither older nor newer', async () => {
+  const backend = new TestBackend()
+  const cli = await CliSwarm.start(backend)
+  onTestFinished(() => cli.close())
+  const outcomes = [
+    { ...emptyVolumeOutcome, kind: 'promote', cause: 'newer-copy', toNodeId: 'node1' },
+  ] as const
+  const object = { ...emptySwarmVolume, id: 'v1', name: 'db', nodeId: 'node1', outcomes }
+  backend.commit([{ kind: 'create', table: 'volumes', object }])
+
+  const { out } = await cli.run('volume', 'status', 'db')
+
+  expect(out).toMatch(/switched to its standby on \w+, which may lack the last writes\n/)
 })

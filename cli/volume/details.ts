@@ -97,6 +97,8 @@ function describeOperation(volume: VolumeStatus): string {
 }
 
 function describeCause(operation: OperationJson | OutcomeJson): string {
+  // A standby is newer than the backup of the swarm, but older than its lost home.
+  if (operation.Kind === 'promote' && operation.Cause === 'newer-copy') return ''
   const cause = CAUSES[operation.Cause]
   return cause === undefined ? '' : ` (${cause})`
 }

@@ -96,6 +96,8 @@ export function describeSuccess(outcome: OutcomeJson): string {
       const boundMs = outcome.LossText ? (outcome.Loss ?? 0) / MILLISECOND_NS : 0
       return `switched to its mirror on ${to}, and lost ${formatFailoverLoss(boundMs)}`
     }
+    if (outcome.Cause === 'newer-copy')
+      return `switched to its standby on ${to}, which may lack the last writes`
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to an older copy on ${to}, and lost ${amount} of writes`
   }

@@ -4,7 +4,7 @@
  */
 
 import { findReference, formatReference } from '../../lib/docker/image-reference.ts'
-import type { Node, Service } from '../../proto/gen/objects.ts'
+import type { Node, NodeCopy, Service } from '../../proto/gen/objects.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { nameOf } from '../../proto/object-name.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
@@ -106,6 +106,8 @@ function describeVolume({ before, old, host }: Situation, volume: SwarmVolume): 
   if (hasLatestCopy(host, volume)) return { fate: 'stays', text: 'uses its files on this host' }
   if (old.survivorIds.has(nodeId))
     return { fate: 'stays', text: `stays on ${nameOfNodeId(before, nodeId)}` }
+  const ofHost = describeHostCopies(host, volume)
+  if (ofHost !== undefined) return ofHost
   if (!volume.isRestoreDue && nodeId === '' && !volume.needsRestore)
     return { fate: 'new', text: 'starts empty, because no task had used it yet' }
   if (!volume.isRestoreDue)
@@ -129,6 +131,29 @@ function describeVolume({ before, old, host }: Situation, volume: SwarmVolume): 
   const doubt = backups?.repository === repository ? '' : ', if it has one by now'
   const text = `gets its latest backup from ${repository}${doubt}${when}`
   return { fate: 'backup', text: `${text}${describeMisfit(before, volume)}` }
+}
+
+/** The managers prefer the newest copy that this host lists to any backup (`../volumes/search.ts`). */
+function describeHostCopies(host: Node, volume: SwarmVolume): Fate<'volumes'> | undefined {
+  const listed = (host.description?.volumeSupport?.copies ?? []).filter(
+    ({ volumeId, epoch }) => volumeId === volume.id && epoch >= volume.epoch,
+  )
+  const listEpochs = (kind: NodeCopy['kind']): readonly number[] =>
+    listed.flatMap((copy) => (copy.kind === kind ? copy.epoch : []))
+  const isKnown = (epoch: number): boolean =>
+    volume.copies.some((copy) => copy.nodeId === host.id && copy.epoch === epoch)
+  const kept = Math.max(0, ...listEpochs('kept').filter((epoch) => !isKnown(epoch)))
+  if (listEpochs('standby').some((epoch) => epoch > kept)) {
+    const note =
+      kept > 0 ? `; copy ${kept} is kept, and may have writes that the standby lacks` : ''
+    const text = `switches to its standby on this host, which may lack the last writes${note}`
+    return { fate: 'standby', text }
+  }
+  if (kept === 0) return undefined
+  return {
+    fate: 'backup',
+    text: `waits for your choice between copy ${kept} on this host and a backup`,
+  }
 }
 
 /** The backup of the swarm knows only the backups of volumes that were made before it. */

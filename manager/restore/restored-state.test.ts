@@ -3,7 +3,7 @@
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import { emptyNodeCopy, type Node } from '../../proto/gen/objects.ts'
+import { emptyNodeCopy, type Node, type NodeCopy } from '../../proto/gen/objects.ts'
 import { emptyRouting, emptyRoutingSpec } from '../../proto/gen/routes.ts'
 import { emptyServiceDependency, type VolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeRestore } from '../../proto/gen/volumes.ts'
@@ -331,6 +331,40 @@ describe('the new host', () => {
     expect([...getCluster(swarm.view).revoked.keys()]).toEqual(['n1'])
     expect(swarm.where('db')).toEqual(['new'])
     expect(swarm.answered[0]).toMatchObject({ kind: 'claim', claim: { fromEpoch: 1 } })
+  })
+
+  function restoreWithCopies(...listed: readonly Pick<NodeCopy, 'kind' | 'epoch'>[]) {
+    const swarm = withDatabase({ settings: { ...SAVED, standbys: 1 }, on: 'n1' })
+    const volumeId = swarm.volume().id
+    const copies = listed.map((each) => ({ ...emptyNodeCopy, ...each, volumeId }))
+    const { description } = volumeNode('n1', { copies })
+    const { volumes } = restore(swarm, [], { description: { ...description } })
+    swarm.pass(MINUTE_MS)
+    return { swarm, text: volumes[0]?.text }
+  }
+
+  test.each([1, 2])('uses its standby of epoch %i, and the forecast says so', (epoch) => {
+    const { swarm, text } = restoreWithCopies({ kind: 'standby', epoch })
+
+    expect(swarm.volume().outcomes[0]).toMatchObject({ kind: 'promote', error: '' })
+    expect(text).toBe('switches to its standby on this host, which may lack the last writes')
+  })
+
+  test('names the copy that it keeps beside its standby', () => {
+    const { swarm, text } = restoreWithCopies(
+      { kind: 'kept', epoch: 1 },
+      { kind: 'standby', epoch: 2 },
+    )
+
+    expect(swarm.volume().outcomes[0]).toMatchObject({ kind: 'promote', cause: 'newer-copy' })
+    expect(text).toMatch(/standby on this host.*copy 1 is kept/)
+  })
+
+  test('with only a kept copy asks for a choice, and the forecast says so', () => {
+    const { swarm, text } = restoreWithCopies({ kind: 'kept', epoch: 1 })
+
+    expect(swarm.volume().hindrance).toContain('has an earlier copy')
+    expect(text).toMatch(/^waits for your choice.*copy 1/)
   })
 
   test('is a survivor only if it has both its name and its address', () => {

@@ -40,7 +40,7 @@ import { withGoodCopy } from '../model/damage/difference.ts'
 import { getNode, nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
-import { withMarkOf } from '../model/stack-settings/copy-marks.ts'
+import { listCopiedFrom, withMarkOf } from '../model/stack-settings/copy-marks.ts'
 import { describeSeal } from '../model/stack-settings/preview-data.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
@@ -399,6 +399,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
     ...warnOfStandby(view, volume),
     ...(volume.name === sourceName ? warnOfNewerCopy(view, volume) : []),
     ...warnOfPartners(view, volume),
+    ...warnOfMark(volume, begun),
   ])
 }
 
@@ -423,7 +424,19 @@ function copyCheckpoint(moment: Moment, volume: SwarmVolume, request: VolumeRest
     [withMarkOf(view, { ...volume, labels, needsRestore: !volume.nodeId }, request)],
     () => plan,
   )
-  return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])
+  return store(view, begun, [
+    ...warnOfWriters(view, volume),
+    ...warnOfPartners(view, volume),
+    ...warnOfMark(volume, begun),
+  ])
+}
+
+function warnOfMark(before: SwarmVolume, [after]: readonly SwarmVolume[]): readonly string[] {
+  const added = listCopiedFrom(after).filter((stack) => !listCopiedFrom(before).includes(stack))
+  return added.map(
+    (stack) =>
+      `volume ${before.name} counts as a copy of the data of stack ${stack}: a token needs --data-from ${stack} for it, and visitors need a password`,
+  )
 }
 
 function checkDataFrom({ dataFrom }: VolumeRestore): void {

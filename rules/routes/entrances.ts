@@ -14,6 +14,8 @@ export type Site = {
   readonly ports: readonly PortConfig[]
   /** The ports of a database's container that are open to the internet only on request. */
   readonly publicPorts?: readonly number[]
+  /** The ports of its TCP and TLS routes on which a database answers. */
+  readonly databasePorts?: readonly number[]
   /** A macvlan network and that of a plugin count too, because nothing stands in front of them. */
   readonly isOnHostNetwork: boolean
 }

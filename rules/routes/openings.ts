@@ -20,6 +20,7 @@ import {
   type Way,
 } from './entrances.ts'
 import { formatLoosened, hasGuard, type Loosened, listGuards, listLoosened } from './guards.ts'
+import { isStream } from './route.ts'
 
 /** `is` lets clients in whom `was` kept out. */
 export type Wider = {
@@ -38,6 +39,8 @@ export type Opening =
   | Wider
   /** A service stays, but no guard is left for a path. The next change could open that unnoticed. */
   | { readonly kind: 'ended'; readonly was: Entrance }
+  /** A TCP or TLS route lets everybody reach a database. `was` is that new route. */
+  | { readonly kind: 'database'; readonly was: Entrance }
   /** The routes of the service are too many to compare. */
   | { readonly kind: 'unknown'; readonly was: Entrance }
 
@@ -47,8 +50,30 @@ const STEPS_MAX = 500_000
 /** Returns what a change opens. A service that only `before` has is removed. */
 export function listOpenings(before: readonly Site[], after: readonly Site[]): readonly Opening[] {
   const earlier = new Map(before.map((site) => [site.service, site]))
-  const ofPorts = after.flatMap((site) => listOpenedPorts(earlier.get(site.service), site))
-  return [...listPastGuards(before, after), ...ofPorts]
+  const ofDatabases = after.flatMap((site) => {
+    const former = earlier.get(site.service)
+    return [...listOpenedPorts(former, site), ...listOpenedStreams(former, site)]
+  })
+  return [...listPastGuards(before, after), ...ofDatabases]
+}
+
+/** Finds the routes that lead everybody to a database's port, unless a route did so before. */
+function listOpenedStreams(before: Site | undefined, after: Site): readonly Opening[] {
+  const known = new Set(before ? listOpenStreams(before).map(targetOf) : [])
+  return listOpenStreams(after)
+    .filter((each) => !known.has(targetOf(each)))
+    .map((was) => ({ kind: 'database', was }))
+}
+
+function listOpenStreams(site: Site): readonly Entrance[] {
+  const { databasePorts = [] } = site
+  if (databasePorts.length === 0) return []
+  return listEntrances(site).filter(
+    ({ route }) =>
+      isStream(route) &&
+      databasePorts.includes(route.port) &&
+      (route.allowed.length === 0 || route.allowed.some((subnet) => subnet.endsWith('/0'))),
+  )
 }
 
 /** Finds the ports of databases that become public. A new one would be private by default. */
@@ -98,6 +123,8 @@ export function describeOpening(opening: Opening): string {
   const guards = listGuards(was.route).join(' and ')
   if (opening.kind === 'ended')
     return `${was.name} no longer protects ${was.service} with ${guards}, so a later route could open it`
+  if (opening.kind === 'database')
+    return `${was.name} opens the database of ${was.service} to the internet, unless allow= limits its clients`
   if (opening.kind === 'unknown')
     return `${was.service} has too many routes and options to tell whether its guards still hold`
   const { is, loosened } = opening

@@ -386,3 +386,67 @@ test.each([
   expect(await isShown('/services/shop-pr-2_db')).toBe(true)
   expect(await readLogs('/services/shop-pr-2_db/logs?stdout=1')).toBe(true)
 })
+
+async function restoreAs(world: World, name: string, more: object = {}): Promise<unknown> {
+  await world.succeed('POST /secrets/create', { Name: 'key', Data: btoa('key') })
+  return world.succeed(`POST /tsswarm/v1/volumes/${name}/restore`, { Source: 'shop_data', ...more })
+}
+
+test.each<[string, (world: World) => Promise<unknown>]>([
+  ['a token for previews', (world) => world.asNew({ ...CI, PreviewsOnly: true })],
+  ['a token with a pattern', (world) => world.asNew(CI)],
+  ['a preview', (world) => world.preview(PREVIEW)],
+])('a restore under a name of %s is a copy, and leaves production open', async (_case, prepare) => {
+  const world = await World.start()
+  const site = { ...webOf('shop'), ...routed('shop', 'shop.test:80') }
+  await world.update(world.admin, '/services/shop_web', site)
+  await prepare(world)
+
+  const reply = await restoreAs(world, 'shop-pr-1_w')
+  world.finishJobs()
+
+  const Volumes = [{ Source: 'shop-pr-1_w', External: true }]
+  const Services = [{ Spec: { ...specOf('shop-pr-1', 'tool', mount('shop-pr-1_w')), Volumes } }]
+  const ci = await world.asNew(CI)
+  const { text } = await ci(`POST ${STACKS}/shop-pr-1`, { ...PREVIEW, Services, AllowShared: true })
+  expect(text).toContain(GRANT)
+  expect(JSON.stringify(reply)).toContain('counts as a copy')
+  expect(world.visit('shop.test')).toBe('open')
+})
+
+test.each(['other_data', 'shop_old', 'site-1_data'])(
+  'a restore under the ordinary name %s gets no password',
+  async (name) => {
+    const world = await World.start()
+    await world.asNew({ ...CI, Stacks: ['shop*', 'site-*'] })
+    await world.asNew({ ...CI, Stacks: ['site-*', 'other'] })
+    await world.succeed('POST /services/create', specOf('site-1', 'web'))
+
+    await restoreAs(world, name)
+
+    expect(findVolume(world.view, name)).toMatchObject({ previewCopy: undefined })
+  },
+)
+
+test("a restore with --data-from puts no password in front of the source's site", async () => {
+  const world = await World.start()
+  const site = { ...webOf('shop'), ...routed('shop', 'shop.test:80') }
+  await world.update(world.admin, '/services/shop_web', site)
+
+  await restoreAs(world, 'tools_data', { DataFrom: ['shop'] })
+
+  expect(world.visit('shop.test')).toBe('open')
+})
+
+test('a preview whose routes have their own users does not send visitors to the password', async () => {
+  const world = await World.start()
+  const Route = `pr.test:80,user=me:${hashPassword('mine', 'salt')}`
+  const RouteEdit = { Add: [{ Service: 'web', Route }] }
+
+  const replies = [await world.preview({ ...WITH_DATA, RouteEdit }), await world.preview()]
+
+  for (const { text } of replies) {
+    expect(text).toContain('each route of stack shop-pr-1 has its own login')
+    expect(text).not.toContain('visitors of stack')
+  }
+})

@@ -17,6 +17,7 @@ import { writesAloneToServer } from '../../../manager/model/mounts/default-fence
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
 import { listRoutes } from '../../../manager/model/routes/routes.ts'
+import { toSite } from '../../../manager/model/routes/sites.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
 import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
 import { getDefaultOrder } from '../../../manager/model/update-status.ts'
@@ -32,6 +33,7 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { ServiceExtensions } from '../../../rules/docker/extensions.ts'
 import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
+import { listEntrances } from '../../../rules/routes/entrances.ts'
 import { renewCredentials } from '../../images/renew-credentials.ts'
 import {
   findObject,
@@ -280,7 +282,10 @@ async function describeWritten(
   const hasMounts = [spec, former].some((each) => each?.task?.container?.mounts[0])
   const hasLogin = listRoutes(before, spec).some(({ logins }) => logins.length > 0)
   const hasPorts = [spec, former].some(hasPortWarnings)
-  const hasNotes = paths.length > 0 || hasMounts || hasLogin || hasPorts
+  const namesOf = (each: ServiceSpec): ReadonlySet<string> =>
+    new Set(listEntrances(toSite(before, each)).map(({ name }) => name))
+  const mayOpen = former !== undefined && !(spec && namesOf(spec).isSubsetOf(namesOf(former)))
+  const hasNotes = paths.length > 0 || hasMounts || hasLogin || hasPorts || mayOpen
   if (!hasNotes && listRoutes(before, former).length === 0) return { Warnings: warningsToJson(own) }
   // The service is stored, so the request must not fail if this manager now loses its leader.
   const view = await backend.read('linearizable').catch(() => backend.read('stale'))

@@ -133,6 +133,22 @@ describe("a token's variable", () => {
     expect((await deploy(file)).status).toBe(200)
   })
 
+  test('holds back only new hosts after a rotation, until the new token stores it again', async () => {
+    const withRoutes = (...routes: readonly string[]) =>
+      fileOf(`user: '%{A}', x-tsswarm: { routes: ${JSON.stringify(routes)} }`)
+    await set(ci, { A: 'a' })
+    await deploy(withRoutes('pr.test:80'))
+    await world.succeed('DELETE /tsswarm/v1/tokens/ci')
+    const next = await world.asNew(TOKEN)
+
+    expect((await deploy(withRoutes('pr.test:80', 'pr.test/api:80'))).status).toBe(200)
+    expect((await deploy(withRoutes('new.test:80'))).text).toMatch(
+      /from an earlier token ci.*new\.test.*Any token of the stack .*stack env update/,
+    )
+    await set(next, { A: 'a' })
+    expect((await deploy(withRoutes('new.test:80'))).status).toBe(200)
+  })
+
   test('cannot lose its author by being removed during a deployment', async () => {
     await set(ci, { DATA: '/etc' })
     await ci(`DELETE ${PATH}/env`)

@@ -29,7 +29,7 @@ import { listDeployed } from '../deployed-specs.ts'
 import { type Bind, findDeployedSpec, listBinds, listTargets, MOUNTS, wasSent } from './binds.ts'
 import { hasDataFile, isFilledFromTemplates, isNamedLikeFile } from './data-source.ts'
 import { type LargeSource, toImageMounts } from './folder-images.ts'
-import { type FolderUpload, planUpload } from './folder-uploads.ts'
+import { type FolderUpload, type Planning, planUpload } from './folder-uploads.ts'
 import {
   type FolderVolume,
   listFolderVolumes,
@@ -69,7 +69,7 @@ const EMPTY_FOLDER: Source = { isFolder: true, files: [], emptyFolders: [] }
 export async function withProjectFiles(
   objects: StackObjects,
   context: StackContext,
-  { client, isPreview }: { readonly client: Client; readonly isPreview: boolean },
+  { client, isPreview, dataFrom }: Omit<Planning, 'warn'>,
 ): Promise<ProjectFiles> {
   const binds = mapOrRefuse(objects.Services, (spec) => listBinds(spec, context)).flat()
   if (binds.length === 0) return { objects, uploads: [], large: [], deployed: [], messages: [] }
@@ -85,7 +85,7 @@ export async function withProjectFiles(
   const messages: string[] = []
   const warn = (line: string): void => void messages.push(line)
   const planned = await Promise.allSettled(
-    volumes.map((each) => planUpload(each, context, { isPreview, warn, client })),
+    volumes.map((each) => planUpload(each, context, { isPreview, dataFrom, warn, client })),
   )
   const bySource = Map.groupBy(open, ({ source }) => source)
   const [decided, uploads] = runOrRefuse(

@@ -23,8 +23,10 @@ import { type FolderVolume, mayCreate } from './folder-volumes.ts'
 
 export type FolderUpload = Upload & { readonly name: string }
 
-type Planning = Pick<CommandContext, 'client'> & {
+export type Planning = Pick<CommandContext, 'client'> & {
   readonly isPreview: boolean
+  /** The stack whose data the preview asks for. */
+  readonly dataFrom?: string | undefined
   readonly warn: (line: string) => void
 }
 
@@ -32,7 +34,7 @@ type Planning = Pick<CommandContext, 'client'> & {
 export async function planUpload(
   volume: FolderVolume,
   { project, repository }: StackContext,
-  { isPreview, warn, client }: Planning,
+  { isPreview, dataFrom, warn, client }: Planning,
 ): Promise<FolderUpload | undefined> {
   const { name, status, glance, shown, source, binds } = volume
   const [first] = binds
@@ -63,7 +65,9 @@ export async function planUpload(
     if (volume.isFile)
       throw first.refuse('is a file with data, which a preview does not get: mount a folder')
     say(
-      `becomes the empty volume ${name}${isBare(glance) ? '' : ', because a preview gets no data'}`,
+      dataFrom === undefined
+        ? `becomes the empty volume ${name}${isBare(glance) ? '' : ', because a preview gets no data'}`
+        : `is not uploaded, and its volume ${name} gets a copy if stack ${dataFrom} has that volume`,
     )
     return undefined
   }

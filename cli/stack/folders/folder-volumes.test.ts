@@ -275,6 +275,15 @@ test('a plan, a refused stack and a preview upload nothing', async () => {
   expect(preview.err).toContain('because a preview gets no data')
 })
 
+test('a preview that asks for data does not call its folder empty', async () => {
+  await start({ 'data/app.db': 'x' })
+
+  const { err } = await deploy({ web: './data:/d' }, '--expires', '1h', '--data-from', 'blog')
+
+  expect(err).toContain('gets a copy if stack blog has that volume')
+  expect(err).not.toContain('empty volume')
+})
+
 test.each(['postmaster.pid', 'ibtmp1', 'mongod.lock'])(
   'a database with the file %s needs consent',
   async (name) => {

@@ -17,8 +17,9 @@ import { owns } from '../claims/owner.ts'
 import { CLAIMS } from '../claims/table.ts'
 import { isHeldBack } from '../cluster-version.ts'
 import { listAddedRoutes } from '../routes/claims.ts'
+import { listRoutes } from '../routes/routes.ts'
 import { findPreview } from '../stack-settings/previews.ts'
-import { findStackName } from '../stacks.ts'
+import { findStackName, listStackServices } from '../stacks.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial, type Scope } from './access.ts'
 import { listOwners } from './ownership.ts'
 
@@ -50,10 +51,10 @@ export function checkDomains(
 ): void {
   const { domains = [] } = caller
   for (const host of new Set(listAddedRoutes(before, was, is).map((route) => route.host))) {
-    if (caller.hasLostDomains)
-      throw newDenial(
-        caller,
-        `may not add a route on ${host}, because its domains are not known any more`,
+    if (caller.hasLostDomains && !hasHost(before, findStackName({ spec: is }), host))
+      throw refusal(
+        `that token may not add a route on the new host ${host}, because its domains are not known any more`,
+        'permission-denied',
       )
     if (includesHost(domains, host)) continue
     if (domains.length > 0)
@@ -91,6 +92,12 @@ export function listExposedHosts(view: View): readonly ExposedHost[] {
 
 function includesHost(domains: readonly string[], host: string): boolean {
   return domains.some((each) => (isWildcard(each) ? host.endsWith(each.slice(1)) : each === host))
+}
+
+function hasHost(view: View, stack: string | undefined, host: string): boolean {
+  return (stack === undefined ? [] : listStackServices(view, stack)).some(({ spec }) =>
+    listRoutes(view, spec).some((route) => route.host === host),
+  )
 }
 
 function isPreview(view: View, spec: ServiceSpec | undefined): boolean {

@@ -5,9 +5,10 @@ import { nameOfSpec } from '../../../proto/object-name.ts'
 import { listEntrances, type Site } from '../../../rules/routes/entrances.ts'
 import { hasGuard, listGuards } from '../../../rules/routes/guards.ts'
 import { describeOpening, listOpenings, type Opening } from '../../../rules/routes/openings.ts'
+import { isStream } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK, isNodeAllocated } from '../networks.ts'
-import { listPublicPorts } from '../specs/private-ports.ts'
+import { isDatabasePort, listPublicPorts } from '../specs/private-ports.ts'
 import { toServedRoute } from './logins.ts'
 import { listRoutes } from './routes.ts'
 
@@ -15,9 +16,13 @@ const NAMED_MAX = 20
 
 /** Returns the site with only the guards that the spec itself has. */
 export function toSite(view: View, spec: ServiceSpec | undefined): Site {
+  const routes = listRoutes(view, spec)
   return {
     service: nameOfSpec(spec),
-    routes: listRoutes(view, spec),
+    routes,
+    databasePorts: routes.flatMap((route) =>
+      isStream(route) && isDatabasePort(spec, route.port) ? route.port : [],
+    ),
     ports: spec?.endpoint?.ports ?? [],
     publicPorts: listPublicPorts(spec),
     isOnHostNetwork: (spec?.task?.networks ?? []).some(({ target }) => {

@@ -6,7 +6,7 @@
  * They stay open through later changes too, until the service gets the label of public ports.
  */
 import type { ContainerSpec, ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { PortConfig } from '../../../proto/gen/types.ts'
+import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
 import { findPublicPorts, PUBLIC_PORTS_LABEL } from '../../../rules/docker/public-ports.ts'
 import type { View } from '../../store/view.ts'
 import { closesPrivatePorts, isHeldBack } from '../cluster-version.ts'
@@ -59,6 +59,16 @@ export function findPortDatabase(
     container.mounts
       .map(({ target }) => findDatabaseAt(container, target.replace(/\/$/, '')))
       .find(Boolean)
+  )
+}
+
+/** Returns whether a database answers on this port of the container. 0 is the image's only port. */
+export function isDatabasePort(spec: ServiceSpec | undefined, targetPort: number): boolean {
+  const published = (spec?.endpoint?.ports ?? []).filter((port) =>
+    [0, port.targetPort].includes(targetPort),
+  )
+  return [{ ...emptyPortConfig, targetPort }, ...published].some(
+    (port) => findPortDatabase(spec?.task?.container, port) !== undefined,
   )
 }
 

@@ -16,6 +16,7 @@ import {
 import { mayExpandTo } from '../../../rules/volume-mounts.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
+import { findPatternStart, includesStack, listStacksOfName } from '../access/stack-patterns.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
 import { findCurrentStatus } from '../update-status.ts'
 import { findVolume } from '../volumes/homes.ts'
@@ -88,14 +89,43 @@ function newLockedMark([source, ...earlierSources]: readonly string[]): PreviewC
   return { ...emptyPreviewCopy, source, earlierSources, passwordHash: LOCKED, isReleased: true }
 }
 
-/** Returns the volume with the mark of the one whose data it gets. Data that goes home needs none. */
+/**
+ * Returns the volume with the mark of the one whose data it gets. Data that goes home needs none.
+ * A stack's own data gets a mark if it arrives under the name of a preview.
+ */
 export function withMarkOf(
   view: View,
   volume: SwarmVolume,
   { sourceName, dataFrom }: VolumeRestore,
 ): SwarmVolume {
-  const named = withMark(view, volume, newLockedMark(dataFrom))
-  return withMark(view, named, findMark(view, sourceName))
+  const source = findVolume(view, sourceName)
+  const owner = source ? source.labels.get(STACK_LABEL) : listPrefixes(sourceName)[0]
+  const inherited = findMark(view, sourceName)
+  const mayLeak = owner !== undefined && !inherited && volume.name !== sourceName
+  const preview = mayLeak ? findPreviewOfName(view, volume.name, owner) : undefined
+  const sources = owner && preview ? [...dataFrom, owner] : dataFrom
+  const marked = withMark(view, withMark(view, volume, newLockedMark(sources)), inherited)
+  if (owner === undefined || !listCopiedFrom(marked).includes(owner)) return marked
+  // A new volume has the labels of its source, whose stack would get the password of the copy.
+  const labels = new Map(marked.labels)
+  if (labels.get(STACK_LABEL) === owner) labels.delete(STACK_LABEL)
+  if (preview !== undefined) labels.getOrInsert(STACK_LABEL, preview)
+  return { ...marked, labels }
+}
+
+/**
+ * Returns the preview that has this name, or that a token without access to `owner` could deploy.
+ * Any token with a pattern may be meant for previews, unless an ordinary stack runs under that name.
+ */
+function findPreviewOfName(view: View, name: string, owner: string): string | undefined {
+  if (findPreview(view, owner) !== undefined) return undefined
+  const ofTokens = [...view.tokens.list()]
+    .filter(({ stacks }) => !includesStack(stacks, owner))
+    .flatMap(({ stacks, previewsOnly }) =>
+      listStacksOfName(previewsOnly ? stacks : stacks.filter(findPatternStart), name),
+    )
+    .filter((stack) => listStackServices(view, stack).length === 0)
+  return listPrefixes(name).findLast((stack) => findPreview(view, stack)) ?? ofTokens[0]
 }
 
 function withMark(view: View, volume: SwarmVolume, mark: Mark | undefined): SwarmVolume {

@@ -169,3 +169,65 @@ test.each([
   expect(listShown('pr')).toEqual(shown)
   expect(listRoutes(view, listStackServices(view, 'pr')[0]?.spec)[0]?.port).toBe(80)
 })
+
+const DATABASE = { TaskTemplate: { ContainerSpec: { Image: 'mariadb:11' } } }
+
+test.each([
+  ['db.test:3306,scheme=tcp', {}],
+  ['db.test:5432,scheme=tls,deny=::1', {}],
+  ['db.test:3306,scheme=tcp,allow=0.0.0.0/0', {}],
+  ['db.test,scheme=tcp', DATABASE],
+])('the route %s opens a database, but may stay without the grant', async (route, more) => {
+  const ci = await world.asNew(TOKEN)
+  const spec = routed([route], more)
+  const text = 'route db.test opens the database of shop_web to the internet'
+
+  const refusals = [
+    await world.update(ci, '/services/shop_web', spec),
+    await deploy(ci, spec),
+    await deploy(world.admin, spec, { KeepGuards: true }),
+  ]
+
+  for (const each of refusals)
+    expect([each.status >= 400, each.text]).toEqual([true, expect.stringContaining(text)])
+  expect((await ci('POST /services/create', routed([route], more, 'db'))).status).toBe(403)
+  expect(member((await deploy(world.admin, spec)).body, 'Warnings')).toContainEqual(
+    expect.stringContaining(text),
+  )
+  expect((await deploy(ci, { ...spec, Mode: { Replicated: { Replicas: 2 } } })).status).toBe(200)
+})
+
+test('a stream route with an address list, or to another program, needs no grant', async () => {
+  const spec = routed(['db.test:3306,scheme=tcp,allow=192.0.2.0/24'], {}, 'db')
+  const ci = await world.asNew(TOKEN)
+
+  const replies = [await deploy(ci, spec), await deploy(ci, routed(['mq.test:1883,scheme=tcp']))]
+
+  expect(replies.map(({ status }) => status)).toEqual([200, 200])
+})
+
+test('the refusal names the way on without the grant', async () => {
+  await deploy(world.admin, routed([ADMIN]))
+
+  const { text } = await deploy(await world.asNew(TOKEN), routed(['s.test/admin:80']))
+
+  expect(text).toMatch(/--grant open.*keep the guard in the file/)
+})
+
+test('a change by hand names the routes and ports that an unguarded service gets', async () => {
+  const ci = world.as(await world.createToken(TOKEN), { 'user-agent': 'tsswarm' })
+  const [open, closed] = [routed(['s.test:80'], PORT), routed([])]
+  const listOpened = ({ body }: { readonly body: unknown }) =>
+    [member(body, 'Notes')].flat().filter((note) => String(note).includes(' opens'))
+  const named = ['route s.test of shop_web opens', 'published port 8080:80 of shop_web opens']
+
+  const replies = [await deploy(ci, open)]
+  expect(listOpened(await deploy(ci, open))).toEqual([])
+  await deploy(ci, closed)
+  replies.push(await ci(`${PATH}/rollback`))
+  await world.update(ci, '/services/shop_web', closed)
+  replies.push(await world.update(ci, '/services/shop_web', closed, '&rollback=previous'))
+
+  for (const reply of replies)
+    expect(listOpened(reply)).toEqual(named.map((each) => expect.stringContaining(each)))
+})

@@ -7,8 +7,8 @@ import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { WriteRequest } from '../../../proto/gen/control.ts'
 import { nameOf } from '../../../proto/object-name.ts'
-import { type ApiCaller, getCaller } from '../../model/access/access.ts'
-import { checkGrants } from '../../model/access/grants.ts'
+import { type ApiCaller, getCaller, newDenial } from '../../model/access/access.ts'
+import { hasGrant } from '../../model/access/grants.ts'
 import { CLAIMS } from '../../model/claims/table.ts'
 import { labelsOfStack } from '../../model/following/branches.ts'
 import { describeOpenings, listServiceOpenings, warnOfOpenings } from '../../model/routes/sites.ts'
@@ -25,6 +25,8 @@ type Body = WriteRequest['body']
 /** Only an administrator changes middlewares, and `route update` compares those itself. */
 const TABLES: readonly Change['table'][] = ['services', 'stackSettings']
 const BY_PERSON = 'a person must do this with "tsswarm stack"'
+const KEEP =
+  'keep the guard in the file. A failed deployment leaves its new guards in place, and "tsswarm stack export" shows them'
 
 /** Returns a warning for each thing that these changes open. Throws if the sender may not open it. */
 export function passOpenGate(
@@ -50,10 +52,15 @@ export function passOpenGate(
   if (isOfAgent) throw refusal(`${what}: keep the guards as they are, or else ${BY_PERSON}`)
   if (deployment?.commitRunId)
     throw refusal(
-      `a commit cannot lift or bypass a guard (${what}): if you mean to, deploy it once with "tsswarm stack deploy"`,
+      `a commit cannot lift or bypass a guard (${what}): if you mean to, deploy it once with "tsswarm stack deploy". Otherwise, ${KEEP}`,
     )
-  const check = (caller: ApiCaller): void =>
-    checkGrants(caller, ['open'], `lift or bypass a guard (${what})`)
+  const check = (caller: ApiCaller): void => {
+    if (!hasGrant(caller, 'open'))
+      throw newDenial(
+        caller,
+        `may not lift or bypass a guard (${what}): this needs a token with --grant open. To go on without it, ${KEEP}`,
+      )
+  }
   if (identity !== undefined) check(getCaller(view, identity, given.wallMs))
   // A stored variable can hold a password or an address.
   if (deployment !== undefined)

@@ -112,10 +112,9 @@ export function checkAs(
     if (!(error instanceof SwarmError)) throw error
     const pause = token?.isPaused ? ` (${describePause(claim.name)})` : ''
     const cause = newValueHider(listStoredValues(view, stack))(error.message) + pause
-    throw new SwarmError(
-      'permission-denied',
-      formatRefusal(stack, claim, rights === undefined, cause),
-    )
+    const isReplaced = !token && [...view.tokens.list()].some(({ name }) => name === claim.name)
+    const fate = isReplaced ? 'replaced' : rights === undefined ? 'gone' : 'present'
+    throw new SwarmError('permission-denied', formatRefusal(stack, claim, fate, cause))
   }
 }
 
@@ -155,19 +154,23 @@ function findRights(
 function formatRefusal(
   stack: string,
   { kind, name, keys }: InputClaim,
-  isGone: boolean,
+  fate: 'present' | 'gone' | 'replaced',
   cause: string,
 ): string {
   const others = keys.length - KEYS_SHOWN_MAX
   const shown = `${keys.slice(0, KEYS_SHOWN_MAX).join(', ')}${others > 0 ? ` and ${others} more` : ''}`
-  const gone = isGone ? ', which no longer has access and counts as having no grants' : ''
-  const from = `from token ${name}${gone}`
+  const from = {
+    present: `from token ${name}`,
+    gone: `from token ${name}, which no longer has access and counts as having no grants`,
+    replaced: `from an earlier token ${name}, which was removed and counts as having no grants`,
+  }[fate]
   switch (kind) {
     case 'variables': {
       const again = keys.some((key) => key.startsWith('removed '))
         ? `, or removes them again with "tsswarm stack env rm ${stack} NAME",`
         : ''
-      return `stack ${stack} has stored variables (${shown}) ${from}, and they keep its rights: ${cause}. An administrator who sets the values with "tsswarm stack env update ${stack} NAME=VALUE"${again} becomes their author`
+      const who = fate === 'present' ? 'An administrator who' : 'Any token of the stack that'
+      return `stack ${stack} has stored variables (${shown}) ${from}, and they keep its rights: ${cause}. ${who} sets the values with "tsswarm stack env update ${stack} NAME=VALUE"${again} becomes their author`
     }
     case 'file':
       return `the stored file of stack ${stack} is ${from}, and keeps its rights: ${cause}. An administrator who reads the file and deploys it with "tsswarm stack deploy" or the editor becomes its author`
