@@ -187,6 +187,7 @@ test('a wrong group is refused, and a person with two groups chooses', LONG, asy
 })
 
 test('the command signs in, renews its pass, and signs out', LONG, async () => {
+  await follow('Providers', run)
   const output = await follow('Sign in', (script) => run(script, 'bob'))
   expect(output).toMatch(/Name: +bob@example.test\nRole: +deploy\n.*\nScope: +stack shop/)
   expect(statSync(SAVED).mode & 0o777).toBe(0o600)
