@@ -33,7 +33,7 @@ export function parseBody(body: Buffer, contentType: string): unknown {
   if (text.trim() === '') return undefined
   if (hasPlaceholder(text))
     throw refusal(
-      `the request has ${HIDDEN} in place of a value, because a role that may only look has read it: read it again with a role that may change it`,
+      `the request has ${HIDDEN} in place of a value, because it was read without the right to change that object: use a role that may change it, and for copied data the grant data-from`,
     )
   if (countBulk(text) > BULK_MAX)
     throw refusal(
