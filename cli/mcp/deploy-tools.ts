@@ -27,6 +27,8 @@ import { defineTool, stackName, type Tool, type ToolCall } from './tool.ts'
 const WAITS = "and waits up to 50 s for the managers' verdict"
 const GOES_ON =
   'The managers go on without it, so do not repeat the call. Call stack until the Result of that revision is no longer unfinished, and tasks to see what it waits for.'
+const FAILED =
+  'The change has failed. Call logs for the cause, and stack to see whether its rollback has ended.'
 const Detach = about(flag, "do not wait for the managers' verdict")
 const FILE_RULES =
   'File is the whole text of the Compose file. It cannot build images or refer to other files, and its only variables are those that the stack stores.'
@@ -168,8 +170,11 @@ async function carryOut(
     ifLate({ advice: `The change is stored, but has no verdict yet. ${GOES_ON}` })
     return reply
   }
+  const onFailure = (cause: string): void =>
+    ifLate({ advice: FAILED, getResult: () => cause, isError: true })
   await changeStack({ flags: newFlags({ detach: isDetached }), world, client }, store, {
     isRollback,
+    onFailure,
   })
   return ''
 }

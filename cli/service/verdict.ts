@@ -36,6 +36,8 @@ export type Changed = {
 }
 
 export type VerdictOptions = {
+  /** Learns of a failure before the wait for its rollback begins. */
+  readonly onFailure?: ((text: string) => void) | undefined
   readonly isQuiet: boolean
   readonly timeoutMs: number
   /** The managers end an atomic deployment in time, so the command waits for them without a limit. */
@@ -60,13 +62,14 @@ type Wait = Context & {
   readonly look: () => Promise<Seen | undefined>
   readonly isQuiet: boolean
   readonly endMs: number
+  readonly onFailure?: VerdictOptions['onFailure']
 }
 
 /** Throws `failed-precondition` if the change fails, or is not verified in time. */
 export async function awaitVerdict(
   context: Context,
   changed: Changed,
-  { isQuiet, timeoutMs, isAtomic, skipsWatch }: VerdictOptions,
+  { isQuiet, timeoutMs, isAtomic, skipsWatch, onFailure }: VerdictOptions,
   showTasks: ShowTasks,
 ): Promise<void> {
   const { world } = context
@@ -77,6 +80,7 @@ export async function awaitVerdict(
     changed,
     look,
     isQuiet,
+    onFailure,
     endMs: isAtomic ? Infinity : world.nowMs() + timeoutMs,
   }
   const first = await outlastOutage(world, look)
@@ -236,8 +240,10 @@ async function explain(
   const { kind, name } = wait.changed
   const { Change = 'deployment', Reason } = failed
   const hint = 'if that answer is normal, give the route the option probe=PATH or probe=off'
+  const cause = `the ${Change} of ${kind} ${name} has failed: ${escapeLine(Reason)}`
+  wait.onFailure?.(cause)
   const lines = [
-    `the ${Change} of ${kind} ${name} has failed: ${escapeLine(Reason)}`,
+    cause,
     ...(seen && !isUndone(failed) ? [seen] : await readLogs(wait, failed)),
     ...(Reason.includes(': GET /') ? [hint] : []),
     ...(await describeOutcome(wait, failed)),

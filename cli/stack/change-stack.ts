@@ -12,7 +12,10 @@ import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
-type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
+type Kind = Pick<VerdictOptions, 'onFailure'> & {
+  readonly isRollback?: boolean
+  readonly isAtomic?: boolean
+}
 
 /**
  * Sends the request that changes a stack, and prints the changes. Unless `--detach` was given, it
@@ -21,7 +24,7 @@ type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   send: () => Promise<StackChanges>,
-  { isRollback = false, isAtomic = false }: Kind = {},
+  { isRollback = false, isAtomic = false, onFailure }: Kind = {},
 ): Promise<void> {
   const timeoutMs = readTimeoutMs(flags)
   const reply = await send()
@@ -43,6 +46,7 @@ export async function changeStack(
         ...rest,
         isRollback,
         isAtomic,
+        onFailure,
       })
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)

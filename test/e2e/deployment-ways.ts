@@ -163,10 +163,22 @@ export async function openWays(
         const agent = await openAgent(
           new StdioClientTransport({ command: TSSWARM, args: ['mcp', '--write'], env }),
         )
-        const text = await agent
-          .call('deploy', { name, File: formatFile(name, version) }, { timeout: AGENT_MS })
-          .finally(agent.close)
-        return { hasFailed: text.startsWith('ERROR'), text }
+        try {
+          const text = await agent.call('deploy', { name, File: formatFile(name, version) })
+          const hasFailed = text.startsWith('ERROR')
+          if (hasFailed || !text.includes('has no verdict yet')) return { hasFailed, text }
+          // The agent does as the answer says.
+          const history = await vi.waitUntil(
+            async () => {
+              const stack = await agent.call('stack', { name })
+              return !stack.includes('"Result":"unfinished"') && stack
+            },
+            { timeout: AGENT_MS, interval: 2_000 },
+          )
+          return { hasFailed: history.includes('"Result":"failed"'), text: history }
+        } finally {
+          await agent.close()
+        }
       },
     },
   }
