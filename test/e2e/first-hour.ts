@@ -20,7 +20,8 @@ import { type S3Server, startS3Server } from './s3-server.ts'
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/first-hour.md'), 'utf8')
 /** This browser prints the page of the link, and then its user presses Ctrl-C. */
 const BROWSER = '#!/bin/sh\ncurl "$1" >"$0.html"\nkill -INT $PPID\n'
-const PROTECTED = /^shop_db +yes, mirror takes over +up to \d+s of unsynced writes +(?!none)/m
+const PROTECTED =
+  /^shop_db +yes, mirror takes over +up to \d+s of unsynced(?: writes)? +(?!none|writes)\S/m
 
 export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
   const unread = GUIDE.split(/^## /m).slice(2)
