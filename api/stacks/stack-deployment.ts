@@ -190,7 +190,7 @@ export async function applyDeployment(
   const uploads = new Set(
     stackDeploy.services.flatMap(({ task }) => listUploadWarnings(task?.container)),
   )
-  const Warnings = [...reply.warnings, ...uploads, ...notes.Warnings]
+  const Warnings = [...(changes.Warnings ?? []), ...uploads, ...notes.Warnings]
   const result = { ...changes, ...notes, Warnings }
   const after = await backend.read('stale')
   return backend

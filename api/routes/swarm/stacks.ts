@@ -94,7 +94,7 @@ export const stackRoutes: readonly Route[] = [
       before,
       wantsNotes: true,
     })
-    return { ...changes, Notes, Warnings: [...reply.warnings, ...Warnings] }
+    return { ...changes, Notes, Warnings: [...(changes.Warnings ?? []), ...Warnings] }
   }),
   serve('POST /stacks/:name/rollback/plan', async (api, ask, input) => {
     const request = toRollback(input)

@@ -163,6 +163,7 @@ describe('a dependency on a service outside the scope', () => {
 
     expect(view().services.get(id)?.spec?.task?.forceUpdate).toBe(1)
     expect(member(reply, 'Changes')).toMatchObject([{ Name: 'shop_web' }])
+    expect(String(member(reply, 'Warnings'))).toContain('is not part of stack shop')
     expect([...view().stacks.list()].some((each) => each.verification?.specVersions.has(id))).toBe(
       false,
     )
