@@ -234,6 +234,7 @@ test('the old copy stays promotable while a mirror catches up', async () => {
   const { a, b } = await newPair()
   const sums = a.sh('sha1sum *')
   a.setHome({ link: undefined })
+  await a.data.open(a.home)
   await write(a, 'old', 20)
 
   await expect(link(a, b, 'second', breakAfter(8))).rejects.toThrow('too early')
@@ -496,7 +497,7 @@ test('a plain volume gets a block file, and becomes plain again', async () => {
   await a.open(3)
   await a.run({ kind: 'tidy', epoch: 3, discardEpochs: [1, 2] })
 
-  expect([a.sh('cat file'), a.list('blocks/* ../run/blocks/*')]).toEqual(['one\ntwo', []])
+  expect([a.sh('cat file'), a.list('blocks/* ../run/blocks/*/')]).toEqual(['one\ntwo', []])
 })
 
 test('a mirror listens only on the ports that its order names', async () => {
@@ -536,7 +537,7 @@ test('a dead storage daemon keeps no other volume from getting snapshots', async
   killStorage(a, 'front')
   // The kernel knows the attributes of a FUSE file for a second.
   await expect
-    .poll(() => sh(a.directory, 'stat $(echo ../run/blocks/*)/fuse 2>&1 || :'))
+    .poll(() => sh(a.directory, 'stat $(echo ../run/blocks/*/)fuse 2>&1 || :'))
     .toContain('not connected')
 
   const b = await new VolumeNode('b').create(true)
