@@ -38,6 +38,16 @@ describe('a search', () => {
     expect(swarm.volume().hindrance).toContain('either n3 or new has it')
   })
 
+  test('lets no home write alone, because it may have got a mirror after the backup', () => {
+    const swarm = withDatabase(STANDBY)
+    swarm.restore(['n1', 'n3'])
+
+    swarm.comeBack('n1', 'live', 1)
+
+    expect(swarm.volume().hasBlockFile).toBe(false)
+    expect(swarm.orders('n1').homes).toMatchObject([{ isInDoubt: true }])
+  })
+
   test('keeps a standby that it has found, if a user ends it with other data', () => {
     const swarm = withDatabase(STANDBY)
     swarm.restore(['n1', 'n3'])

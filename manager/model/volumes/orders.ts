@@ -156,7 +156,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     link: mirror?.link,
     mirrorHost: (mirror?.link && view.nodes.get(mirror.nodeId)?.status?.addr) ?? '',
     isCutOff: operation?.kind === 'promote' && operation.usesMirror && isClosed(volume),
-    isInDoubt: volume.hasBlockFile && isInDoubt(volume),
+    isInDoubt: isInDoubt(volume),
     growingBytes: getGrowingBytes(volume),
     watchesInodes: volume.hasBlockFile,
     backupSetId: getHeldSetId(volume),
