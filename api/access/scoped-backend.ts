@@ -78,6 +78,7 @@ export function scopeBackend(
         ...search.kept,
         scopeStacks: caller.stacks,
         scopeLabels: caller.labels,
+        dataFrom: caller.grants.flatMap((grant) => /^data-from=(.+)/.exec(grant)?.[1] ?? []),
       }
       const kept = may(caller, 'service:read') ? scoped : undefined
       return backend.logs({ ...request, search: { ...search, kept } })

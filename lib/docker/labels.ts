@@ -17,7 +17,7 @@ export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 export const PREVIEW_LABEL = 'tsswarm.preview'
 /** Marks a preview's copy that only its cleaning job may mount, and that job's mounts (docs/rehearse.md). */
 export const SEALED_LABEL = 'tsswarm.sealed'
-/** Names the stacks of whose data a node's volume is a copy, with commas between them. */
+/** Names the stacks whose copied data a node's volume has, or its task reaches, with commas between them. */
 export const COPY_LABEL = 'tsswarm.data-from'
 /** Marks the service with which a stack cleans the copies that previews get. */
 export const CLEANER_LABEL = 'tsswarm.cleans-previews'

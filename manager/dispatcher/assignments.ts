@@ -26,6 +26,7 @@ import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
 import { keepsOpenPorts } from '../model/cluster-version.ts'
 import { mayPull, withLogin } from '../model/logins/logins.ts'
+import { withCopyLabel } from '../model/stack-settings/copy-marks.ts'
 import { getState } from '../model/task.ts'
 import { listConcerned, listOrders } from '../model/volumes/orders.ts'
 import { isolate } from '../store/runner.ts'
@@ -270,7 +271,8 @@ export class AssignmentSet {
 
 /** The task of a service that is set aside is still sent, because its agent would otherwise end it. */
 function toAssignment(view: View, task: Task): Task {
-  return withoutPortZero(isolate('services', task.serviceId, () => withLogin(view, task)) ?? task)
+  const complete = (): Task => withCopyLabel(view, withLogin(view, task))
+  return withoutPortZero(isolate('services', task.serviceId, complete) ?? task)
 }
 
 /** Nothing can listen on port 0, and a node's proxy could not send to it. */

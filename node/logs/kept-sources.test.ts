@@ -1,7 +1,7 @@
 /** Tests which kept logs a node selects for a request, and for whom. */
 import { expect, test } from 'vitest'
 import { scopeBackend } from '../../api/access/scoped-backend.ts'
-import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { COPY_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
 import { emptyKeptSelector, type KeptSelector } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -65,6 +65,19 @@ test('a scope is checked against the labels that the task had, not against its n
     shop,
   ])
   expect(await select(world, { names: [shop], scopeStacks: ['blog'] })).toEqual([])
+})
+
+test('the log of a task that had copied data needs the right to that data', async () => {
+  const world = new KeptWorld()
+  const labels = new Map([
+    [STACK_LABEL, 'pr-1'],
+    [COPY_LABEL, 'shop,blog'],
+  ])
+  const id = await world.keep('web', ['x\n'], { serviceAnnotations: { name: 'web', labels } })
+  const selectWith = (...dataFrom: string[]) => select(world, { scopeStacks: ['pr-*'], dataFrom })
+
+  expect([await selectWith(), await selectWith('shop')]).toEqual([[], []])
+  expect([await selectWith('shop', 'b*'), await select(world, {})]).toEqual([[id], [id]])
 })
 
 test('a request carries the scope of its caller, and needs the right to read services', async () => {

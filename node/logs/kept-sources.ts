@@ -4,9 +4,10 @@
  * service count as one log for `tail`, because a crash loop leaves thousands.
  */
 import type { KeptLogs } from '../../engine/logs/kept/kept-logs.ts'
-import { type LogOwner, toOwner } from '../../engine/logs/kept/log-owner.ts'
+import { type Labelled, type LogOwner, toOwner } from '../../engine/logs/kept/log-owner.ts'
 import type { LogPiece } from '../../engine/logs/log-file.ts'
 import { countLines, type LogOptions } from '../../engine/logs/log-files.ts'
+import { COPY_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isInScope, isScoped } from '../../manager/model/access/access.ts'
 import type { KeptSelector } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -57,9 +58,15 @@ export async function listKeptSources(
 
 async function listOwners(
   { nodeId, keptLogs, listTasks }: KeptSourcesOptions,
-  { stack, names, exceptTaskIds, scopeStacks, scopeLabels }: KeptSelector,
+  { stack, names, exceptTaskIds, scopeStacks, scopeLabels, dataFrom }: KeptSelector,
 ): Promise<readonly LogOwner[]> {
   const scope = { stacks: scopeStacks, labels: scopeLabels }
+  const ofData = { ...scope, stacks: [...scopeStacks, ...dataFrom] }
+  const mayRead = (labels: Labelled['labels'] | undefined): boolean =>
+    isInScope(scope, labels) &&
+    (labels?.get(COPY_LABEL)?.split(',') ?? []).every((source) =>
+      isInScope(ofData, new Map([[STACK_LABEL, source]])),
+    )
   const except = new Set(exceptTaskIds)
   const isSelected = (owner: LogOwner): boolean =>
     owner.nodeId === nodeId &&
@@ -72,10 +79,9 @@ async function listOwners(
     .filter((task) => compareTaskState(task.desiredState, 'running') > 0 && !keptLogs.has(task.id))
     .filter(({ spec, logDriver }) => !isUnreadable(spec?.logDriver ?? logDriver))
     .map((task) => toOwner(task, { beganMs: task.meta?.createdMs ?? 0, keptMs: Infinity }))
-    .filter((owner) => isSelected(owner) && isInScope(scope, owner.labels))
+    .filter((owner) => isSelected(owner) && (!isScoped(scope) || mayRead(owner.labels)))
   for (const owner of kept.filter(isSelected))
-    if (!isScoped(scope) || isInScope(scope, await keptLogs.findLabels(owner.taskId)))
-      owners.push(owner)
+    if (!isScoped(scope) || mayRead(await keptLogs.findLabels(owner.taskId))) owners.push(owner)
   return owners
 }
 

@@ -2,13 +2,16 @@
 
 import { expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
+import { COPY_LABEL } from '../../../lib/docker/labels.ts'
 import { RouteBook } from '../../../manager/dispatcher/route-book.ts'
 import { findRouting } from '../../../manager/model/routes/routes.ts'
+import { withCopyLabel } from '../../../manager/model/stack-settings/copy-marks.ts'
 import { getNewBackupOwner } from '../../../manager/model/volumes/backup-series.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import { listOrders } from '../../../manager/model/volumes/orders.ts'
 import {
   emptyRouterStatus,
+  emptyTask,
   emptyVolumeSupport,
   type NodeDescription,
 } from '../../../proto/gen/objects.ts'
@@ -351,6 +354,23 @@ test('the backup of a copy is restored only with its mark, although the swarm ha
   await world.succeed('POST /services/create', web)
   expect(world.visit('x.test')).toBe('refused')
   expect(world.audited.findLast(({ DataFrom }) => DataFrom === 'shop')?.Action).toContain('restore')
+})
+
+test('a node learns which of its tasks reach a copy, because it keeps their logs', async () => {
+  const world = await World.start()
+  await world.preview()
+
+  const labelOf = (name: string) => {
+    const service = defined([...world.view.services.by('name', name)][0], 'the service')
+    const task = {
+      ...emptyTask,
+      spec: service.spec?.task,
+      serviceAnnotations: service.spec?.annotations,
+    }
+    return withCopyLabel(world.view, task).serviceAnnotations?.labels.get(COPY_LABEL)
+  }
+
+  expect(['shop-pr-1_web', 'shop_db'].map(labelOf)).toEqual(['shop', undefined])
 })
 
 test('a private copy keeps no other site from getting an open route', async () => {

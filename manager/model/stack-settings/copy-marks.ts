@@ -3,8 +3,8 @@
  * A copy's mark is stored on its volume, so it outlasts the preview. The mark says which grants the
  * copy needs, and which password visitors need. `requests/stack-settings/private-copies.ts` changes it.
  */
-import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import type { Service } from '../../../proto/gen/objects.ts'
+import { COPY_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import type { PreviewData } from '../../../proto/gen/stack-settings.ts'
 import {
@@ -229,6 +229,21 @@ class Copies {
       return [...this.#marks.keys()].filter((name) => mayExpandTo(source, name))
     })
   }
+}
+
+/** Returns the task as its node gets it. The node keeps its log for longer than the copies exist. */
+export function withCopyLabel(view: View, task: Task): Task {
+  const { serviceAnnotations: annotations } = task
+  const copies = getCopies(view)
+  if (copies.isEmpty || annotations === undefined) return task
+  const marks = [
+    ...copies.ofStack(annotations.labels.get(STACK_LABEL)),
+    ...copies.ofTask(task.spec),
+  ]
+  if (marks.length === 0) return task
+  const sources = [...new Set(marks.flatMap(listSources))].join()
+  const labels = new Map(annotations.labels).set(COPY_LABEL, sources)
+  return { ...task, serviceAnnotations: { ...annotations, labels } }
 }
 
 /** Returns the grants that a change of a service with this spec needs. */
