@@ -239,7 +239,9 @@ test('a container cannot escape by swapping a folder with a link during cp', asy
   writeFileSync(given, 'given')
 
   const outcomes: string[] = []
-  for (let round = 0; round < 6; round++) {
+  const hasCopied = (): boolean => outcomes.some((text) => text.startsWith('0'))
+  // A copy succeeds only if it happens to meet the folder.
+  for (let round = 0; round < (hasCopied() ? 6 : 60); round++) {
     const ways = [
       ['swap.1:/data/name', '-'],
       ['swap.1:/data/', '-'],
@@ -253,7 +255,7 @@ test('a container cannot escape by swapping a folder with a link during cp', asy
   expect(readdirSync(outside)).toEqual(['name'])
   expect(readFileSync(join(outside, 'name'), 'utf8')).toBe('SECRET')
   expect(outcomes.filter((text) => /SECRET|a bug/.test(text))).toEqual([])
-  expect(outcomes.filter((text) => text.startsWith('0')).length).toBeGreaterThan(0)
+  expect(hasCopied()).toBe(true)
   await mustTsswarm(asked, 'service', 'rm', 'swap')
 })
 
