@@ -188,9 +188,19 @@ function listOwned(view: View): readonly Owned[] {
 function judgeChanges({ command: { actor }, writes, ...whole }: Step): readonly string[] {
   // An operation that is under way goes on during anybody's command.
   const isBusy = [...whole.before.volumes.list()].some(({ operation, claim }) => operation ?? claim)
+  // So does the time limit of a deployment whose task could not start before the command.
+  const stuck = [...whole.before.tasks.list()]
+    .filter(({ status }) => status?.state === 'pending' && status.error !== '')
+    .map(({ serviceId }) => serviceId)
+  const isDoomed = [...whole.before.stacks.list()].some(
+    ({ name, verification }) =>
+      ownerOf(name) !== actor &&
+      verification?.state === 'open' &&
+      stuck.some((id) => verification.specVersions.has(id)),
+  )
   return [
     ...writes.flatMap((write) => listChanges(actor, write, [])),
-    ...(isBusy ? [] : listChanges(actor, whole, PASSING)),
+    ...(isBusy || isDoomed ? [] : listChanges(actor, whole, PASSING)),
   ]
 }
 

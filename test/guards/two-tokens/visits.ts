@@ -30,12 +30,12 @@ export function listWays(view: View): readonly Way[] {
   return known.getOrInsertComputed(view, () => [...listRouted(view), ...listPublished(view)])
 }
 
-function listRouted(view: View): readonly Way[] {
+function listRouted(view: View, named: readonly string[] = HOSTS): readonly Way[] {
   const services = new RouteBook(view).find(view, 'node1')?.services.values() ?? []
   const all = [...services].flatMap(({ id, name, routes }) =>
     routes.map((route) => ({ serviceId: id, service: name, route })),
   )
-  const hosts = new Set([...HOSTS, ...all.map(({ route }) => route.host.replace('*', 'any'))])
+  const hosts = new Set([...named, ...all.map(({ route }) => route.host.replace('*', 'any'))])
   return [...hosts].flatMap((host) => {
     const candidates = [host, host.replace(/^[^.]+/, '*'), '*'].flatMap((name) =>
       all
@@ -91,7 +91,10 @@ export function judgeGuards(step: Step): readonly string[] {
   const byHand = mayOpen ? [] : writes.flatMap(({ before, after }) => listUnguarded(before, after))
   const automatic = writes.flatMap(({ after: from }, at) => {
     const to = writes[at + 1]?.before ?? step.after
-    const open = new Set(listWays(from).flatMap(({ place, isOpen }) => (isOpen ? place : [])))
+    // A wildcard may have served a host that only a later route names.
+    const hosts = listWays(to).flatMap(({ place }) => /^[^:/]+/.exec(place) ?? [])
+    const former = [...listRouted(from, hosts), ...listPublished(from)]
+    const open = new Set(former.flatMap(({ place, isOpen }) => (isOpen ? place : [])))
     const reopened = listWays(to).filter(({ place, isOpen }) => isOpen && !open.has(place))
     return [...listUnguarded(from, to), ...reopened]
   })
