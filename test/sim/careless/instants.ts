@@ -19,6 +19,8 @@ export type Code = ReadonlyMap<string, string>
 export class Instants {
   /** Code counts from when it is stored, until a task of later code starts. */
   readonly #codes: (Span & { readonly code: Code; readonly view: View })[] = []
+  /** When each service first started a task, by its ID. */
+  readonly #startedMs = new Map<string, number>()
   readonly #spans = new Map<History, Span[]>()
   readonly #present = new Map<Copy, { readonly data: History; readonly span: Span }>()
 
@@ -29,6 +31,7 @@ export class Instants {
   }
 
   noteStart({ serviceId, serviceAnnotations, spec, specVersion }: Task, nowMs: number): void {
+    this.#startedMs.getOrInsert(serviceId, nowMs)
     const has = ({ code }: { readonly code: Code }): boolean =>
       code.get(serviceAnnotations?.name ?? '') === spec?.container?.image
     // A task that restarts with its old spec is no part of a deployment that returns to that image.
@@ -51,13 +54,22 @@ export class Instants {
 
   /** Returns whether all of these were there together before that time. Without `code`, any will do. */
   wereTogether(histories: readonly History[], beforeMs: number, code?: Code): boolean {
-    const ofCode = this.#codes.filter(
-      (each) => code === undefined || isEqual(withoutMigration(each.code), withoutMigration(code)),
-    )
+    const ofCode = code === undefined ? this.#codes : this.#listSpans(withoutMigration(code))
     const lists = [ofCode, ...histories.map((each) => this.#spans.get(getData(each)) ?? [])]
     const holds = (atMs: number): boolean =>
       lists.every((spans) => spans.some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs))
     return lists.flat().some(({ fromMs }) => fromMs <= beforeMs && holds(fromMs))
+  }
+
+  /** Returns when the stack had this code. A further service counts only from its first start. */
+  #listSpans(code: Code): readonly Span[] {
+    return this.#codes.flatMap(({ code: stored, view, fromMs, toMs }) => {
+      if ([...code].some(([name, image]) => stored.get(name) !== image)) return []
+      const further = listStackServices(view, STACK)
+        .filter(({ spec }) => nameOfSpec(spec) !== MIGRATION && !code.has(nameOfSpec(spec)))
+        .map(({ id }) => this.#startedMs.get(id) ?? Infinity)
+      return { fromMs, toMs: Math.min(toMs, ...further) }
+    })
   }
 }
 
