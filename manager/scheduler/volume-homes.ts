@@ -40,7 +40,7 @@ import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import type { Candidates } from './candidates.ts'
-import { explainReason, newRefusal } from './filters.ts'
+import { explainReason, findReason, newRefusal } from './filters.ts'
 import type { NodeInfo } from './node-info.ts'
 import type { Nodes } from './nodes.ts'
 import { BranchRanking } from './spread-tree.ts'
@@ -147,7 +147,8 @@ export class VolumeHomes {
     const taken = this.#writers.newTest(task)(volume.nodeId)
     if (taken !== undefined) return newRefusal(taken)
     const reason = candidates.pool.reasonOf(info) ?? candidates.reasonOf(info)
-    if (reason === undefined || (reason === 'not-ready' && this.#mayResume(task, info))) return info
+    if (reason === undefined || (reason === 'not-ready' && this.#mayResume(task, info, candidates)))
+      return info
     const isMoving = volume.operation?.kind === 'move'
     if (isMoving && volume.hindrance === '')
       return newRefusal(`volume ${volume.name} is being moved`, ['volume-at-work'])
@@ -163,14 +164,16 @@ export class VolumeHomes {
     )
   }
 
-  #mayResume(task: Task, { node }: NodeInfo): boolean {
-    const view = this.#view
+  #mayResume(task: Task, info: NodeInfo, { pool }: Candidates): boolean {
+    const [view, { node }] = [this.#view, info]
     const isOver = node.spec?.availability === 'drain' && this.#now >= node.drainUntilMs
     const spec = node.spec && { ...node.spec, availability: 'active' as const }
     const isBeside = [...listUserTasks(view, task)].some(isHolding)
-    return (
-      !isOver && !isBeside && isResuming(view, task) && couldRunOn(view, { ...node, spec }, task)
-    )
+    if (isOver || isBeside || !isResuming(view, task)) return false
+    const active = { ...node, spec }
+    // The view lacks the tasks that this round has placed.
+    const hasRoom = findReason(pool.requirement, { ...info, node: active }, undefined) === undefined
+    return hasRoom && couldRunOn(view, active, task)
   }
 
   #explainTie(tie: FolderTie, candidates: Candidates): CodedError {

@@ -106,6 +106,28 @@ describe('a backup', () => {
     expect(swarm.answered.at(-1)).toMatchObject({ kind: 'backup', command: ['dump'], taskId })
   })
 
+  test('with a stop restarts no more tasks than a paused home has room for', () => {
+    const swarm = new VolumeSwarm()
+    const setMemory = (memoryBytes: number): void => {
+      const node = swarm.getNode('n1')
+      const resources = { nanoCpus: 0, memoryBytes, generic: [] }
+      swarm.put({ ...node, description: node.description && { ...node.description, resources } })
+    }
+    setMemory(2e9)
+    swarm.create('db', { replicas: 2, task: { resources: { reservations: { memoryBytes: 1e9 } } } })
+    swarm.pass(MINUTE_MS)
+    expect(swarm.where('db')).toEqual(['n1', 'n1'])
+    swarm.setAvailability('n1', 'pause')
+    swarm.held.add('backup')
+    backUp(swarm, { stop: true })
+
+    setMemory(1e9)
+    swarm.release()
+
+    expect(swarm.where('db')).toEqual(['n1'])
+    expect(swarm.tasks('db').filter(({ status }) => status?.state === 'rejected')).toEqual([])
+  })
+
   test.each([
     ['active', ''],
     ['active', 'wrong password'],
