@@ -64,10 +64,10 @@ function findUnfinished(world: World, view: View, volume: SwarmVolume): string |
     (view.nodes.get(id)?.description?.volumeSupport?.copies ?? []).some(
       ({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id,
     )
-  const untidy = [
-    ...untidyNodeIds.filter((id) => !mustStay(id)),
-    ...expired.map((copy) => copy.nodeId),
-  ]
+  // The job that deletes an expired copy would delete that snapshot too.
+  const untidy = [...untidyNodeIds, ...expired.map((copy) => copy.nodeId)].filter(
+    (id) => !mustStay(id),
+  )
   const late = untidy.find((id) => isUp(view, id) && !(claim && id === nodeId))
   if (late !== undefined) return `is not tidied up on ${late}`
   return isForgotten && untidy.length === 0 ? 'is forgotten but not removed' : undefined
