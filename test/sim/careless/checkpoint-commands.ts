@@ -64,7 +64,8 @@ export function checkRewindsEnd(operator: Operator): void {
     const busy = [...operator.view.volumes.list()].filter(isBusy)
     return busy.find((volume) => !isWritten(volume)) ?? busy[0]
   }
-  for (let rounds = 0; rounds < 30 && findBusy(); rounds++) swarm.run(10_000)
+  // A deployment waits three minutes for its point, and so does its rollback.
+  for (let rounds = 0; rounds < 38 && findBusy(); rounds++) swarm.run(10_000)
   const busy = swarm.group.leader && findBusy()
   if (busy) {
     const { obstacle = '', source } = busy.checkpoints?.rewind ?? {}

@@ -60,7 +60,7 @@ export class Claims {
   /** The database that has last started on each copy. */
   readonly #lastUses = new WeakMap<Copy, { readonly image: string; readonly atMs: number }>()
   /** The last restore, until the code changes. `volumeIds` lacks the data that the operator has chosen. */
-  #restored: { code: string; untilMs: number; volumeIds: Set<string> } | undefined
+  #restored: { code: string; untilMs: number; atMs: number; volumeIds: Set<string> } | undefined
 
   constructor(swarm: Swarm) {
     this.#swarm = swarm
@@ -95,7 +95,8 @@ export class Claims {
     const code = digestStack(restored, STACK)
     const volumes = [...restored.volumes.list()].filter((each) => findVolumeStack(each) === STACK)
     const volumeIds = new Set(volumes.map(({ id }) => id))
-    this.#restored = { code, untilMs: this.#codeMs.get(code) ?? Infinity, volumeIds }
+    const atMs = this.#swarm.schedule.nowMs
+    this.#restored = { code, untilMs: this.#codeMs.get(code) ?? Infinity, atMs, volumeIds }
     for (const [image, count] of this.#allowed) this.#allowed.set(image, count + 1)
     this.#deployments.clear()
     this.#asked.clear()
@@ -115,8 +116,10 @@ export class Claims {
     const { group, schedule } = this.#swarm
     const image = spec?.container?.image ?? ''
     const last = this.#lastUses.get(copy)
-    const { untilMs = Infinity, volumeIds } = this.#restored ?? {}
-    const isLater = last !== undefined && last.image !== image && last.atMs > untilMs
+    const { untilMs = Infinity, atMs = 0, volumeIds } = this.#restored ?? {}
+    // The restored swarm knows of the tasks that it has started itself.
+    const isLater =
+      last !== undefined && last.image !== image && last.atMs > untilMs && last.atMs <= atMs
     const hasHome = findNamed(group.view, copy.name)?.settings?.perNode !== true
     if (isLater && hasHome && volumeIds?.has(copy.volumeId))
       this.#swarm.violation(`CO18: a restore starts ${image} on the later data of ${last.image}`)
