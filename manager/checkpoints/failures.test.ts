@@ -125,6 +125,21 @@ describe('a deployment without a point', () => {
     expect([swarm.read(point?.id), swarm.data.get('data')]).toEqual(['v1', 'v2'])
   })
 
+  test('runs no job while the only copy is on a removed node, whose data may return', () => {
+    const swarm = open(SHOP)
+    swarm.held.add('copy').add('promote')
+    for (const id of ['n1', 'n2']) swarm.turn(id, 'down')
+    for (const id of ['n2', 'n1']) swarm.accepting('data').removeNode(id)
+    swarm.accepting()
+
+    swarm.deploy('v2', { db: {}, migrate: { mode: 'job', mounts: [] } })
+    swarm.pass(MINUTE_MS)
+
+    const started = [...swarm.view.tasks.list()].filter((task) => task.runningClusterMs > 0)
+    expect(started.map(({ spec }) => spec?.container?.image)).not.toContain('v2')
+    expect(findVerdict(swarm, 2)?.reason).toMatch(/got no point .*--accept-loss data/)
+  })
+
   test('is not held up by a volume that no service uses any more', () => {
     const swarm = spoil(open({ db: {}, web: { mounts: [] } }))
 

@@ -10,7 +10,6 @@ import { isAwaited, listUncovered, stateOf, withState } from '../model/checkpoin
 import { withEnds } from '../model/schedules/runs.ts'
 import { endTasks } from '../orchestrator/slots.ts'
 import type { Change } from '../store/change.ts'
-import type { View } from '../store/view.ts'
 import type { Moment } from '../volumes/step.ts'
 
 type Asked = Pick<CheckpointWish, 'cause' | 'isRequired' | 'failure'>
@@ -19,24 +18,21 @@ export function precedesTasks(cause: CheckpointCause): boolean {
   return cause === 'deployment' || cause === 'rollback' || cause === 'job'
 }
 
-/** Returns whether the volume has data that new tasks could change. */
-export function isAtStake(view: View, volume: SwarmVolume): boolean {
-  const { users, otherServiceIds, nodeId, claim, lastEpoch, standbys, copies } = volume
+/** Returns whether the volume has data that new tasks could change. That of a removed home may return. */
+export function isAtStake({ users, otherServiceIds, claim, lastEpoch }: SwarmVolume): boolean {
   const isNew = claim !== undefined && lastEpoch <= 1
-  // Another copy can take the place of a home that was removed.
-  const isHeld = [{ nodeId }, ...standbys, ...copies].some((each) => view.nodes.get(each.nodeId))
-  return users.length + otherServiceIds.length > 0 && isHeld && !isNew
+  return users.length + otherServiceIds.length > 0 && !isNew
 }
 
 /** Notes that no way to a point is left. Only a point that was not required lets the tasks start. */
 export function withoutPoint(
-  { view, now }: Moment,
+  { now }: Moment,
   volume: SwarmVolume,
   { cause, isRequired, failure }: Asked,
   last: string,
 ): SwarmVolume {
   const error = failure === '' || failure === last ? last : `${failure}; no backup either: ${last}`
-  const isRefused = isRequired && isAtStake(view, volume)
+  const isRefused = isRequired && isAtStake(volume)
   if (cause === 'job') return withState(volume, isRefused ? { error } : { error, coveredMs: now })
   return withState(volume, isRefused ? { error, refusal: error } : { error })
 }

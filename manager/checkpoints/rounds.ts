@@ -393,12 +393,7 @@ function isSending(view: View, volume: SwarmVolume): boolean {
 
 function getPatienceMs(view: View, volume: SwarmVolume): number {
   const { wish } = stateOf(volume)
-  if (
-    wish?.isRequired &&
-    wish.cause !== 'rewind' &&
-    isAtStake(view, volume) &&
-    !isSending(view, volume)
-  )
+  if (wish?.isRequired && wish.cause !== 'rewind' && isAtStake(volume) && !isSending(view, volume))
     return volume.operation !== undefined || isRewinding(volume) ? SEND_MS : PROBE_MS
   // The tasks of a rewind have stopped already.
   if (!isSending(view, volume) || isRewinding(volume)) return BUSY_MS
