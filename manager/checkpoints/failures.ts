@@ -18,7 +18,10 @@ export function precedesTasks(cause: CheckpointCause): boolean {
   return cause === 'deployment' || cause === 'rollback' || cause === 'job'
 }
 
-/** Returns whether the volume has data that new tasks could change. That of a removed home may return. */
+/**
+ * Returns whether the volume has data that new tasks could change. A removed home counts too, because
+ * its host may join again with the data.
+ */
 export function isAtStake({ users, otherServiceIds, claim, lastEpoch }: SwarmVolume): boolean {
   const isNew = claim !== undefined && lastEpoch <= 1
   return users.length + otherServiceIds.length > 0 && !isNew

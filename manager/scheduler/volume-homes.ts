@@ -165,13 +165,14 @@ export class VolumeHomes {
   }
 
   #mayResume(task: Task, info: NodeInfo, { pool }: Candidates): boolean {
-    const [view, { node }] = [this.#view, info]
+    const view = this.#view
+    const { node } = info
     const isOver = node.spec?.availability === 'drain' && this.#now >= node.drainUntilMs
     const spec = node.spec && { ...node.spec, availability: 'active' as const }
     const isBeside = [...listUserTasks(view, task)].some(isHolding)
     if (isOver || isBeside || !isResuming(view, task)) return false
     const active = { ...node, spec }
-    // The view lacks the tasks that this round has placed.
+    // Only `info` counts the tasks that this round has placed, because the view lacks them.
     const hasRoom = findReason(pool.requirement, { ...info, node: active }, undefined) === undefined
     return hasRoom && couldRunOn(view, active, task)
   }

@@ -29,7 +29,12 @@ type Stored = {
     | (object & { readonly annotations?: Annotations | undefined; readonly stack?: string })
     | undefined
 }
-type Owned = { readonly table: TableName; readonly owner: Actor; readonly object: Stored }
+type Owned = {
+  readonly stack: string | undefined
+  readonly table: TableName
+  readonly owner: Actor
+  readonly object: Stored
+}
 
 /** Every token may know the IDs in these tables. A route shows the ID of its certificate. */
 const PUBLIC: readonly TableName[] = ['clusters', 'nodes', 'certificates']
@@ -180,7 +185,9 @@ function listOwned(view: View): readonly Owned[] {
       const { name, stack, spec, serviceAnnotations } = object
       const label = (serviceAnnotations ?? spec?.annotations)?.labels.get(STACK_LABEL)
       const named = table === 'stacks' || table === 'volumes' ? name : undefined
-      return { table, owner: ownerOf(named ?? stack ?? spec?.stack ?? label), object }
+      const own = named ?? stack ?? spec?.stack ?? label
+      // The name of a stack's volume begins with that of the stack.
+      return { table, owner: ownerOf(own), stack: own?.split('_')[0], object }
     }),
   )
 }
@@ -188,32 +195,38 @@ function listOwned(view: View): readonly Owned[] {
 function judgeChanges({ command: { actor }, writes, ...whole }: Step): readonly string[] {
   // An operation that is under way goes on during anybody's command.
   const isBusy = [...whole.before.volumes.list()].some(({ operation, claim }) => operation ?? claim)
-  // So does the time limit of a deployment whose task could not start before the command.
-  const stuck = [...whole.before.tasks.list()]
-    .filter(({ status }) => status?.state === 'pending' && status.error !== '')
-    .map(({ serviceId }) => serviceId)
-  const isDoomed = [...whole.before.stacks.list()].some(
-    ({ name, verification }) =>
-      ownerOf(name) !== actor &&
-      verification?.state === 'open' &&
-      stuck.some((id) => verification.specVersions.has(id)),
-  )
   return [
     ...writes.flatMap((write) => listChanges(actor, write, [])),
-    ...(isBusy || isDoomed ? [] : listChanges(actor, whole, PASSING)),
+    ...(isBusy ? [] : listChanges(actor, whole, PASSING, listTimedOut(whole))),
   ]
+}
+
+/**
+ * Returns the stacks whose deployment has ended, and had a task that could not start before the
+ * command. Such a deployment fails at its time limit and is rolled back, whoever sends a command then.
+ */
+function listTimedOut({ before, after }: Pick<Step, 'before' | 'after'>): readonly string[] {
+  const stuckIds = [...before.tasks.list()]
+    .filter(({ status }) => status?.state === 'pending' && status.error !== '')
+    .map(({ serviceId }) => serviceId)
+  return [...before.stacks.list()]
+    .filter(({ verification }) => verification?.state === 'open')
+    .filter(({ verification }) => stuckIds.some((id) => verification?.specVersions.has(id)))
+    .filter(({ id }) => (after.stacks.get(id)?.verification?.state ?? 'failed') === 'failed')
+    .map(({ name }) => name)
 }
 
 function listChanges(
   actor: Actor,
   { before, after }: Pick<Step, 'before' | 'after'>,
   ignored: readonly string[],
+  ignoredStacks: readonly string[] = [],
 ): readonly string[] {
   const [was, is] = [before, after].map(
     (view) =>
       new Map(
         listOwned(view)
-          .filter(({ owner }) => owner !== actor)
+          .filter(({ owner, stack = '' }) => owner !== actor && !ignoredStacks.includes(stack))
           .map(({ table, object }) => [`${table}/${object.id}`, object]),
       ),
   )
