@@ -140,26 +140,53 @@ test('force-new-cluster is refused while there is a quorum', async () => {
   expect(messageOf(answer.body)).toContain('has a leader')
 })
 
-test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
+/**
+ * Starts a follower on a copy of its log that lacks entries which it has acknowledged. Only the leader
+ * that got them knows of them, so the story begins again if a busy machine has caused an election.
+ */
+async function startOldCopy(round = 1): Promise<{ old: ProcessHost; said: string }> {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
   // Back up `log.mark` too, which names the Raft log's newest record. Otherwise a mismatch with the
   // log would make the restore trivial to detect.
   const copied = ['raft', 'identity/log.mark']
-  const copy = join(cluster.folder, 'copy')
+  const copy = join(cluster.folder, `copy-${round}`)
   const copyAll = (from: string, to: string): void => {
     for (const name of copied) cpSync(join(from, name), join(to, name), { recursive: true })
   }
+  const hasAll = async (): Promise<boolean> =>
+    (await cluster.listConfigs(old, 'stale').catch(() => [])).length === written.length
+  const countElections = (): number =>
+    cluster.hosts.flatMap((host) => cluster.readLog(host).match(/became leader/g) ?? []).length
   await cluster.end(old, 'SIGTERM')
   copyAll(old.stateDirectory, copy)
   await cluster.start(old)
-  for (let count = 1; count <= 5; count++) await write(old, `copied-${count}`)
+  const elections = countElections()
+  for (let count = 1; count <= 5; count++) {
+    await write(old, `copied-${round}-${count}`)
+    await waitFor('the write on the follower', WAIT_MS, async () => (await hasAll()) || undefined)
+  }
   await cluster.end(old, 'SIGKILL')
   rmSync(join(old.stateDirectory, 'raft'), { recursive: true })
   copyAll(copy, old.stateDirectory)
 
-  const { exitCode, said } = await cluster.startRefused(old)
-  expect(exitCode).not.toBe(0)
+  const logged = cluster.readLog(old).length
+  cluster.spawn(old)
+  await waitFor(
+    `${old.name} to end or to catch up`,
+    WAIT_MS,
+    async () => old.exitCode !== undefined || (await hasAll()) || undefined,
+  )
+  if (old.exitCode !== undefined) return { old, said: cluster.readLog(old).slice(logged) }
+  expect(countElections()).toBeGreaterThan(elections)
+  await cluster.untilManagers(survivor, 3)
+  return startOldCopy(round + 1)
+}
+
+test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
+  const { old, said } = await startOldCopy()
+
+  expect(old.exitCode).not.toBe(0)
   expect(said).toContain('reverted to an older copy')
   expect(said).toContain('--rebuild')
   expect(said).not.toContain('assertion')
