@@ -112,14 +112,14 @@ function change(operator: Operator, name: string, action: VolumeChange['action']
 }
 
 /**
- * Asks the API for a plan, and agrees to it. If a failure has advised the command, `firstTryMs` is when
- * the first of the failed deployments was sent.
+ * Asks the API for a plan, and agrees to it. If a failure has advised the command, `tries` are the
+ * migrations of the failed deployments.
  */
 export async function goBack(
   operator: Operator,
   subject: Subject,
   wish: RewindWish,
-  firstTryMs?: number,
+  tries: readonly string[] = [],
 ): Promise<void> {
   const { swarm } = operator
   const { plan, accepted } = await getPlan(operator, subject, wish, [])
@@ -129,7 +129,7 @@ export async function goBack(
     { kind: 'checkpointChange', checkpointChange: { ...subject, action } },
     ({ id }) => {
       swarm.points.asks(id, action?.kind === 'rewind' ? action.rewind.sources : [])
-      if (subject.stack) swarm.claims.asks(id, { plan, accepted, firstTryMs })
+      if (subject.stack) swarm.claims.asks(id, { plan, accepted, tries })
       for (let left = operator.draw(0, 1, 1, 2); left > 0; left--) disturbSoon(operator)
     },
     accepted,

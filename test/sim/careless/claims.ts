@@ -19,8 +19,8 @@ type Wish = {
   readonly plan: RewindPlan
   /** The volumes that lack the point, and may take another one. */
   readonly accepted: readonly string[]
-  /** If a failure has advised it: when the first of the failed deployments was sent. */
-  readonly firstTryMs: number | undefined
+  /** If a failure has advised it: the migrations of the failed deployments. */
+  readonly tries: readonly string[]
 }
 
 type Asked = Wish & {
@@ -209,11 +209,11 @@ export class Claims {
   }
 
   /** The command says: "Stack shop has revision N and its data again". */
-  #checkReturn({ plan, accepted, atMs, firstTryMs, code }: Asked, copies: readonly Copy[]): void {
+  #checkReturn({ plan, accepted, atMs, tries, code }: Asked, copies: readonly Copy[]): void {
     const swarm = this.#swarm
     const histories = copies.map(({ history }) => history)
     const said = `revision ${plan.Revision} is said to have its data again`
-    swarm.count(firstTryMs === undefined ? 'stacks that go back' : 'stacks that go back as advised')
+    swarm.count(tries.length === 0 ? 'stacks that go back' : 'stacks that go back as advised')
     // If the message says that the data is mixed, only the first volume has to fit the code.
     const claimed = plan.IsMixed ? histories.slice(0, 1) : histories
     if (!this.#instants.wereTogether(claimed, atMs))
@@ -223,7 +223,7 @@ export class Claims {
     const damage = copies
       .filter(({ name }) => !accepted.includes(name))
       .flatMap(({ history }) => listMissing(history, undefined))
-      .find((write) => isDamaging(write.migration) && write.atMs >= (firstTryMs ?? Infinity))
+      .find(({ migration }) => isDamaging(migration) && tries.some((each) => each === migration))
     if (damage !== undefined)
       swarm.violation(`CO16: the advised way back returns the damage of ${damage.migration}`)
   }

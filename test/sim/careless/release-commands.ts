@@ -78,11 +78,13 @@ function prune(operator: Operator): void {
 /** The managers roll each try back. The operator then runs the command that the last one prints. */
 async function retry(operator: Operator): Promise<void> {
   const { swarm, draw } = operator
-  const firstTryMs = swarm.schedule.nowMs
   const first = drawRelease(operator, true)
+  const tries: string[] = []
   let notes: readonly string[] = []
   for (let left = draw(1, 2, 2, 2, 3); left > 0; left--) {
-    const verdict = release(operator, draw(first, first, drawRelease(operator, true)))
+    const next = draw(first, first, drawRelease(operator, true))
+    tries.push(next.migration)
+    const verdict = release(operator, next)
     if (!verdict?.rollbackRevision) return
     notes = verdict.notes
     swarm.run(draw(250, 3_000, 15_000))
@@ -92,6 +94,6 @@ async function retry(operator: Operator): Promise<void> {
     /data too, run: tsswarm stack rollback --with-data --at (\S+)/.exec(notes.join(' ')) ?? []
   if (Point !== undefined)
     await operator.perform('stack rollback --with-data --at as advised', () =>
-      goBack(operator, SHOP, { Point }, firstTryMs),
+      goBack(operator, SHOP, { Point }, tries),
     )
 }
