@@ -15,9 +15,10 @@ import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
 import { admitTasks } from '../../../engine/router/new-guards.ts'
 import {
-  getReloadPauseMs,
+  FIRST_PACE,
   listSurplus,
-  RELOAD_PAUSE_MS,
+  paceReloads,
+  postponeReload,
 } from '../../../engine/router/old-workers.ts'
 import { findApprover } from '../../../engine/router/on-demand.ts'
 import type { RoutePlan } from '../../../engine/router/route-plan.ts'
@@ -111,7 +112,7 @@ export class Router {
   #worker: CurrentWorker | undefined
   #ports: readonly number[]
   #isStopped = false
-  #reloadDueMs = 0
+  #pace = FIRST_PACE
   #timer: NodeJS.Timeout | undefined
   #watchTimer: NodeJS.Timeout | undefined
   /** The certificates that the worker has got. */
@@ -189,7 +190,7 @@ export class Router {
     if (this.#worker === undefined) return
     await this.#handOver()
     this.#worker?.retire()
-    this.#reloadDueMs = 0
+    this.#pace = FIRST_PACE
     await this.#passes.request()
     await awaitOpenRequests(this.#master)
   }
@@ -328,7 +329,7 @@ export class Router {
     const planLatest = (of: RoutePlan) => this.#planServers(of, this.#findInput() ?? input)
     // Checking the files is slow, and must not delay the new route's certificate.
     if (await this.#alone(async () => running?.addRoutes(config, planLatest)))
-      this.#reloadDueMs = Math.max(this.#reloadDueMs, performance.now() + RELOAD_PAUSE_MS)
+      this.#pace = postponeReload(this.#pace, performance.now())
     const { httpPort, httpsPort } = plan.settings
     this.#meter.setRoutes(plan, running?.rename(plan) ?? plan)
     if (namespace === undefined) throw new SwarmError('failed-precondition', NO_SANDBOX)
@@ -341,7 +342,7 @@ export class Router {
     const certificates = await this.#plans.checkCertificates(table, loaded)
     this.#files.writeCertificates(certificates.files)
     const sinceMs = performance.now()
-    const isDue = running === undefined || sinceMs >= this.#reloadDueMs
+    const isDue = running === undefined || sinceMs >= this.#pace.dueMs
     if (isDue && this.#written?.version !== version)
       this.#write(await this.#plans.checkRoutes(table))
     await this.#options.keeper.startRouter({ namespace, httpPort, httpsPort })
@@ -372,7 +373,7 @@ export class Router {
       else if (this.#written?.version === config.version) return
     }
     if (sinceMs === undefined) {
-      const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
+      const waitMs = Math.max(0, this.#pace.dueMs - performance.now())
       this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
@@ -382,7 +383,7 @@ export class Router {
     const after = await this.#master
       .reload(processes, (replaced) => this.#takeOver(replaced, config))
       .finally(() => {
-        this.#reloadDueMs = performance.now() + getReloadPauseMs(performance.now() - sinceMs)
+        this.#pace = paceReloads(this.#pace, sinceMs, performance.now())
       })
     if (after === undefined || after.current === worker.pid)
       throw this.#newFailure('could not reload')
