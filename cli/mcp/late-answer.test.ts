@@ -1,7 +1,10 @@
 /** Tests that each tool answers before the official client gives up. The timers are fake. */
 import { setImmediate } from 'node:timers/promises'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
+import { toChange } from '../../manager/verification/requests.ts'
+import { emptyRouteTrouble } from '../../proto/gen/verification.ts'
 import { TestBackend } from '../../test/backend.ts'
 import { cluster, node } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
@@ -26,7 +29,7 @@ async function open() {
     await agent.close()
     await swarm.close()
   })
-  return agent
+  return { agent, backend: swarm.backend }
 }
 
 /** No node starts its task within the test. */
@@ -46,7 +49,7 @@ async function outwait(call: Promise<string>): Promise<string> {
 }
 
 test.each(['deploy', 'rollback'])('%s answers while a task starts slowly', async (tool) => {
-  const agent = await open()
+  const { agent } = await open()
   for (const image of ['app:1', 'app:2'])
     await agent.call('deploy', { ...shop(image), Detach: true })
   const stored = Promise.withResolvers<unknown>()
@@ -62,8 +65,25 @@ test.each(['deploy', 'rollback'])('%s answers while a task starts slowly', async
   expect(await agent.call('stack', { name: 'shop' })).toContain('"Result":"unfinished"')
 })
 
+test('a deployment that has failed says so while its rollback still runs', async () => {
+  const { agent, backend } = await open()
+  await agent.call('deploy', { ...shop('app:1'), Detach: true })
+  const File = JSON.stringify({ services: { web: { image: 'app:2' } } })
+  const call = agent.call('deploy', { name: 'shop', File })
+  const findOpen = () =>
+    [...backend.store.view().stacks.list()].find(({ revision }) => revision === 2)
+  while (findOpen() === undefined) await setImmediate()
+  const subject = defined(findOpen(), 'the revision is stored')
+  const verification = defined(subject.verification, 'it is watched')
+  const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck' }]
+  backend.commit([toChange({ ...subject, verification: { ...verification, troubles } })])
+  backend.play()
+
+  expect(await outwait(call)).toMatch(/^ERROR .*no luck.*whether its rollback has ended/s)
+})
+
 test('a deployment that is late before it sends its change never sends it', async () => {
-  const agent = await open()
+  const { agent } = await open()
   const [asked, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
   const learn = vi.spyOn(KnownSecrets.prototype, 'learn').mockImplementationOnce(() => {
     asked.resolve()
