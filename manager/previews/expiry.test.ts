@@ -10,6 +10,7 @@ import {
   type StackDeploy,
 } from '../../proto/gen/control.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
+import { emptyRoutingSpec } from '../../proto/gen/routes.ts'
 import { emptyNetworkAttachment, emptyNetworkSpec, emptySecretSpec } from '../../proto/gen/specs.ts'
 import { emptyEnvEdit } from '../../proto/gen/stack-settings.ts'
 import { emptyVolumeAdopt } from '../../proto/gen/volumes.ts'
@@ -26,6 +27,7 @@ import {
 import { getFingerprint } from '../backups/changes.ts'
 import { getCluster } from '../ca/ca.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
+import { hasPreviewLogin } from '../model/routes/logins.ts'
 import { findPreview } from '../model/stack-settings/previews.ts'
 import { readSettings } from '../model/stack-settings/settings.ts'
 import { getDefaultOrder } from '../model/update-status.ts'
@@ -349,6 +351,28 @@ test.each([
 
   expect(swarm.exists).toBe(stays)
 })
+
+test.each([
+  [true, 'auth:4180', true],
+  [true, '', false],
+  [false, 'auth:4180', false],
+])(
+  'a rollback (automatic: %s) of --make-preview keeps the login "%s": %s',
+  (isAutomatic, previewLogin, isKept) => {
+    const swarm = new Swarm()
+    const update = { spec: { ...emptyRoutingSpec, previewLogin }, version: 0 }
+    swarm.send({ kind: 'routingChange', routingChange: { body: { kind: 'update', update } } })
+    swarm.deploy({}, NO_EXPIRY).deploy({ image: 'db:2' }, { makesPreview: true })
+
+    const stackRollback = { ...emptyStackRollback, name: 'pr', isAutomatic }
+    swarm.send({ kind: 'stackRollback', stackRollback })
+    swarm.pass(2 * LIFETIME_MS)
+
+    expect(hasPreviewLogin(swarm.view, swarm.service('pr_db'))).toBe(isKept)
+    const causes = listNow(swarm.view).map(({ cause }) => cause)
+    expect(causes.some((cause) => cause?.includes('--make-preview has failed'))).toBe(isKept)
+  },
+)
 
 test('the volumes of a held preview get the protection that their file asks for', () => {
   const swarm = new Swarm().deploy()

@@ -15,6 +15,7 @@ import {
   listPrefixes,
   listPreviews,
   type PreviewSettings,
+  ROLLED_BACK_EPOCH,
 } from '../model/stack-settings/previews.ts'
 import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
@@ -122,7 +123,10 @@ function checkPreview(view: View, settings: PreviewSettings): Finding | undefine
     return {
       key,
       title: `preview ${stack} does not expire`,
-      cause: 'the swarm was restored, so its expiry may be outdated',
+      cause:
+        preview.clusterEpoch === ROLLED_BACK_EPOCH
+          ? 'its deployment with --make-preview has failed, and it still has the login of previews'
+          : 'the swarm was restored, so its expiry may be outdated',
       fix: `run 'tsswarm stack expire ${stack}' or 'tsswarm stack keep ${stack}'; its volumes stay either way`,
     }
   return {

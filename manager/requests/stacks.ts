@@ -76,7 +76,7 @@ import {
 import { checkAuthors } from './stack-settings/authors.ts'
 import { checkPreviewData, withCopies } from './stack-settings/preview-data.ts'
 import { allowShared } from './stack-settings/preview-sharing.ts'
-import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
+import { deployPreview, dropLostVolumes, rollBackPreview } from './stack-settings/previews.ts'
 import { makePublic } from './stack-settings/private-copies.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
@@ -318,14 +318,12 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // a revision before rolling back, so that those changes can be restored later.
   const saved = saveOtherChanges(draft, name, context)
   const settings = readSettings(view, name)
-  // A rollback ends an expiry that `--make-preview` has set, so that the stack is not removed later.
-  const isKept = settings.preview?.wasOrdinary === true && settings.preview.end === 'none'
-  const preview = isKept ? undefined : settings.preview
+  const isAutomatic = request.isAutomatic || context.isOfRewind || context.author === MANAGERS
+  const { preview, warnings } = rollBackPreview(view, settings, isAutomatic)
   draft.apply(putSettings(view, { ...settings, deployedRevision: 0, preview }, context.random))
   const former = withMovedFolders(view, name, listFormerSpecs(view, wanted)).map((spec) =>
     withStackRoutes(view, settings, spec),
   )
-  const isAutomatic = request.isAutomatic || context.isOfRewind || context.author === MANAGERS
   const services = isAutomatic ? keepStackGuards(view, name, former).specs : former
   const stack = { name, services, isRollback: true }
   if (stack.services.length === 0)
@@ -352,7 +350,6 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     occasionOf(saved, context),
     context.random,
   )
-  const warnings = isKept ? [`stack ${name} was no preview at first, and no longer expires`] : []
   return { changes: mergeChanges(draft.changes), reply: { id: name, objectChanges, warnings } }
 }
 

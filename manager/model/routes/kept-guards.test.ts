@@ -95,7 +95,7 @@ test.each([
   [[port(8080)], [port(8081)], [port(8081)]],
   [[port(8080)], [port(8080, { interface: 'lo' })], [port(8080, { interface: 'lo' })]],
   [[port(8080)], [port(8080, { isPrivate: true })], [port(8080, { isPrivate: true })]],
-  [[port(8080, IN_HOST)], [port(8081, IN_HOST)], [port(8080, IN_HOST)]],
+  [[port(8080, IN_HOST)], [port(8081, IN_HOST)], [port(8081, IN_HOST)]],
 ])('the ports %j return after a failed update with %j as %j', (old, failed, ports) => {
   const shop = new CanaryWorld({ replicas: 1, spec: { update: UPDATE, endpoint: { ports: old } } })
 
@@ -104,16 +104,25 @@ test.each([
   expect([shop.count(), shop.web.spec?.endpoint?.ports]).toEqual([{ old: 1 }, ports])
 })
 
+const inHost = (number: number) => ({
+  update: UPDATE,
+  endpoint: { ports: [port(number, IN_HOST)] },
+})
+
+test('a port in host mode keeps its number if no task could start with the new one', () => {
+  const shop = new CanaryWorld({ replicas: 1, spec: inHost(8080) })
+
+  shop.update('stillborn', undefined, { spec: inHost(8081) }).run(60)
+
+  expect([shop.count(), shop.web.spec?.endpoint]).toMatchObject([{ old: 1 }, inHost(8080).endpoint])
+})
+
 test('a rollback waits if another service has taken the former port in host mode', () => {
-  const inHost = (number: number) => ({
-    update: UPDATE,
-    endpoint: { ports: [port(number, IN_HOST)] },
-  })
   const shop = new CanaryWorld({ replicas: 1, spec: inHost(8080) })
   const other = { ...shop.specOf('other'), annotations: { name: 'other', labels: new Map() } }
   const endpoint = other.endpoint && { ...other.endpoint, ports: [port(8080)] }
 
-  shop.update('crash', undefined, { spec: inHost(8081) })
+  shop.update('stillborn', undefined, { spec: inHost(8081) })
   shop.send({ kind: 'serviceCreate', serviceCreate: { spec: { ...other, endpoint } } }).run(60)
 
   expect(shop.message).toContain('publishes port 8080/tcp, which another service now uses')

@@ -121,7 +121,7 @@ function keepClosed(view: View, present: Specs, older: Specs): Kept {
     if (readRoutes(spec, middlewares).error !== '') return spec
     const next = findNamesake(present, spec)
     const others = older.filter((each) => each !== spec)
-    const [routes, ports] = [listRoutes(view, spec), keepPortsClosed(present, older, spec)]
+    const [routes, ports] = [listRoutes(view, spec), keepPortsClosed(view, present, older, spec)]
     const closed = routes.filter((route) => route.redirect === undefined && !isServed(route))
     if (closed.length + ports.closed.length === 0) return spec
     const names = [...closed.map((route) => `route ${getRouteKey(route)}`), ...ports.names]

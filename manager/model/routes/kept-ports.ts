@@ -3,6 +3,8 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
 import { isWithinLimit, nameOfPort } from '../../../rules/routes/entrances.ts'
+import { nameKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
 
 type Ports = readonly PortConfig[]
 
@@ -11,15 +13,17 @@ type Ports = readonly PortConfig[]
  * if anything of it stays closed. `older` are all specs that return.
  */
 export function keepPortsClosed(
+  view: View,
   present: readonly ServiceSpec[],
   older: readonly ServiceSpec[],
   spec: ServiceSpec,
 ): { readonly closed: Ports; readonly open: Ports; readonly names: readonly string[] } {
   const own = listOwn(spec)
   const next = listOwn(present.find((each) => nameOfSpec(each) === nameOfSpec(spec)))
-  // A node may have the new number in use. That port may be the failure, so it cannot stay.
+  // A new number that no task could open has never replaced the old one, and may be the failure.
+  const known = [...own, ...listOpened(view, spec)]
   const doubtful = next.filter(
-    (port) => port.publishMode === 'host' && !own.some((each) => isSameNumber(each, port)),
+    (port) => port.publishMode === 'host' && !known.some((each) => isSameNumber(each, port)),
   )
   const isOpen = (port: PortConfig): boolean =>
     [
@@ -40,6 +44,14 @@ export function keepPortsClosed(
     return `${nameOfPort(port)} of ${nameOfSpec(spec)}${where}`
   })
   return { closed, open: [...kept, ...added], names }
+}
+
+/** Returns the ports with which a task of the service has started. */
+function listOpened(view: View, spec: ServiceSpec): Ports {
+  const [service] = view.services.by('name', nameKey(nameOfSpec(spec)))
+  return [...view.tasks.by('service', service?.id ?? '')]
+    .filter(({ runningClusterMs, status }) => runningClusterMs > 0 || status?.hostPorts[0])
+    .flatMap(({ endpoint }) => endpoint?.ports ?? [])
 }
 
 function listOwn(spec: ServiceSpec | undefined): Ports {

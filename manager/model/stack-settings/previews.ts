@@ -31,6 +31,9 @@ export function findPreview(
   return settings?.preview
 }
 
+/** No swarm has this epoch, so a preview with it is held. */
+export const ROLLED_BACK_EPOCH: number = Number.MAX_SAFE_INTEGER
+
 /** A restored swarm holds its previews, because a user may have kept one since the backup. */
 export function getPreviewState(view: View, preview: Preview): 'waiting' | 'held' | 'ending' {
   if (preview.clusterEpoch !== getClusterEpoch(view)) return 'held'
