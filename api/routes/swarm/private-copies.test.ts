@@ -416,6 +416,7 @@ test.each<[string, (world: World) => Promise<unknown>]>([
   ['a token for previews', (world) => world.asNew({ ...CI, PreviewsOnly: true })],
   ['a token with a pattern', (world) => world.asNew(CI)],
   ['a preview', (world) => world.preview(PREVIEW)],
+  ['a stack that nobody has planned yet', async () => {}],
 ])('a restore under a name of %s is a copy, and leaves production open', async (_case, prepare) => {
   const world = await World.start()
   const site = { ...webOf('shop'), ...routed('shop', 'shop.test:80') }
@@ -434,7 +435,7 @@ test.each<[string, (world: World) => Promise<unknown>]>([
   expect(world.visit('shop.test')).toBe('open')
 })
 
-test.each(['other_data', 'shop_old', 'site-1_data'])(
+test.each(['before', 'shop_old', 'site-1_data'])(
   'a restore under the ordinary name %s gets no password',
   async (name) => {
     const world = await World.start()

@@ -91,7 +91,7 @@ function newLockedMark([source, ...earlierSources]: readonly string[]): PreviewC
 
 /**
  * Returns the volume with the mark of the one whose data it gets. Data that goes home needs none.
- * A stack's own data gets a mark if it arrives under the name of a preview.
+ * A stack's own data gets a mark if it arrives under a name that a preview has, or may get.
  */
 export function withMarkOf(
   view: View,
@@ -101,9 +101,11 @@ export function withMarkOf(
   const source = findVolume(view, sourceName)
   const owner = source ? source.labels.get(STACK_LABEL) : listPrefixes(sourceName)[0]
   const inherited = findMark(view, sourceName)
-  const mayLeak = owner !== undefined && !inherited && volume.name !== sourceName
+  const mayLeak =
+    owner !== undefined && !inherited && volume.name !== sourceName && !findPreview(view, owner)
   const preview = mayLeak ? findPreviewOfName(view, volume.name, owner) : undefined
-  const sources = owner && preview ? [...dataFrom, owner] : dataFrom
+  const isCopy = mayLeak && (preview !== undefined || isOfUnknownStack(view, volume.name, owner))
+  const sources = isCopy ? [...dataFrom, owner] : dataFrom
   const marked = withMark(view, withMark(view, volume, newLockedMark(sources)), inherited)
   if (owner === undefined || !listCopiedFrom(marked).includes(owner)) return marked
   // A new volume has the labels of its source, whose stack would get the password of the copy.
@@ -118,7 +120,6 @@ export function withMarkOf(
  * Any token with a pattern may be meant for previews, unless an ordinary stack runs under that name.
  */
 function findPreviewOfName(view: View, name: string, owner: string): string | undefined {
-  if (findPreview(view, owner) !== undefined) return undefined
   const ofTokens = [...view.tokens.list()]
     .filter(({ stacks }) => !includesStack(stacks, owner))
     .flatMap(({ stacks, previewsOnly }) =>
@@ -126,6 +127,14 @@ function findPreviewOfName(view: View, name: string, owner: string): string | un
     )
     .filter((stack) => listStackServices(view, stack).length === 0)
   return listPrefixes(name).findLast((stack) => findPreview(view, stack)) ?? ofTokens[0]
+}
+
+/** A later token may deploy the stack that has this name. */
+function isOfUnknownStack(view: View, name: string, owner: string): boolean {
+  const stacks = listPrefixes(name)
+  const isKnown = (stack: string): boolean =>
+    stack === owner || listStackServices(view, stack).length > 0
+  return stacks.length > 0 && !stacks.some(isKnown)
 }
 
 function withMark(view: View, volume: SwarmVolume, mark: Mark | undefined): SwarmVolume {
