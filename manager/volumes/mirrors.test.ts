@@ -386,26 +386,28 @@ test('the copy from before a conversion stays until the mirror is whole', () => 
   expect(swarm.volume().copies).toEqual([])
 })
 
-test("a scope gets half of a node's mirrors, also for the volumes of one task", () => {
+test("a scope gets half of a node's mirrors, also if its volumes switch sides", () => {
   const swarm = new VolumeSwarm({
     nodes: ['n1', 'n2'].map((id) => volumeNode(id, { mirrors: true })),
     tokens: [{ ...emptyToken, id: 'ci', name: 'ci', role: 'deploy', stacks: ['blog'] }],
   })
-  const create = (stack: string, length: number): void => {
-    const annotations = { name: `${stack}_db`, labels: new Map([[STACK_LABEL, stack]]) }
-    const mounts = Array.from({ length }, (_, at) => `${stack}_${at}`)
-    swarm.setAvailability('n2', 'pause')
-    swarm.create(annotations.name, { settings, mounts, spec: { annotations } })
-    swarm.setAvailability('n2', 'active')
+  const create = (stack: string, name: string, length: number, mirrorId: string): void => {
+    const annotations = { name, labels: new Map([[STACK_LABEL, stack]]) }
+    const mounts = Array.from({ length }, (_, at) => `${name}${at}`)
+    swarm.setAvailability(mirrorId, 'pause')
+    swarm.create(name, { settings, mounts, spec: { annotations } })
+    swarm.setAvailability(mirrorId, 'active')
     swarm.pass(MINUTE_MS)
   }
 
-  create('blog', 27)
-  create('shop', 1)
+  create('blog', 'blog_db', 27, 'n2')
+  // A failover would put this mirror beside the others.
+  create('blog', 'blog_web', 1, 'n1')
+  create('shop', 'shop_db', 1, 'n2')
 
   const left = [...swarm.view.volumes.list()].filter(({ mirror }) => mirror === undefined)
   expect(left.map(({ hindrance }) => hindrance)).toEqual(
-    Array(2).fill(expect.stringContaining('its share')),
+    Array(3).fill(expect.stringContaining('its share')),
   )
-  expect(describeSides(swarm, 'shop_0')).toBe('n1 n2 complete')
+  expect(describeSides(swarm, 'shop_db0')).toBe('n1 n2 complete')
 })

@@ -4,6 +4,8 @@
  */
 import { assert, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { newSeededRandom } from '../../lib/random.ts'
+import { Issuer } from '../../manager/certificates/issuer.ts'
 import { getAcmeSpec } from '../../manager/model/routes/acme.ts'
 import { findRouting } from '../../manager/model/routes/routes.ts'
 import { getCertificateStatus } from '../../manager/model/routes/status.ts'
@@ -119,6 +121,21 @@ test('a token gets half of the orders that others leave, also if it replaces its
   expect(world.find(HOST)?.issued).toBeDefined()
   world.run(3 * HOUR_MS)
   expect(world.authority.orders).toHaveLength(251)
+})
+
+test("a token's slow calls leave half of the issuer to others", () => {
+  const world = new CertificateWorld(1)
+  const hostsOf = (name: string) => Array.from({ length: 20 }, (_, at) => `${name}${at}.localhost`)
+  world.route(['first.localhost'])
+  world.run(MINUTE_MS)
+  const issuer = new Issuer(newSeededRandom(1), world.wallMs)
+  const begin = (token: string): number => {
+    world.routeAs(token, token, hostsOf(token))
+    issuer.invalidate()
+    return issuer.tick(world.view, world.wallMs).length
+  }
+
+  expect(['a', 'b', 'c'].map(begin)).toEqual([4, 2, 1])
 })
 
 test('the advice to renew early is followed, and the order names what it replaces', () => {

@@ -417,33 +417,36 @@ test("the records of a token's removed stacks push out only its own", async () =
 
 describe('the disk space that a scope reserves', () => {
   const GIB = 2 ** 30
-  const SHARE = 'MiB reserved for volumes, because the share'
+  const SHARE = /MiB reserved for volumes on node \w+, because the share/
   const set = (ask: Asker, name: string, gib: number) =>
     send(ask, `POST ${API}/volumes/${name}/set`, { Snapshots: true, Size: gib * GIB })
 
-  beforeEach(() => {
+  const setRooms = (firstGib: number, otherGib: number): void =>
     world.backend.commit(
       [...view().nodes.list()].map((node): Change => {
-        const roomBytes = node.id === 'node1' ? 100 * GIB : 0
+        const roomBytes = (node.id === 'node1' ? firstGib : otherGib) * GIB
         const volumeSupport = { ...emptyVolumeSupport, rsync: true, btrfs: true, roomBytes }
         const description = { ...(node.description ?? emptyNodeDescription), volumeSupport }
         return { kind: 'update', table: 'nodes', object: { ...node, description } }
       }),
     )
-  })
 
   test('is half of what the others leave', async () => {
+    setRooms(100, 0)
+
     expect(await set(blog, 'blog_a', 30)).toBe('')
-    expect(await set(blog, 'blog_b', 30)).toContain(SHARE)
+    expect(await set(blog, 'blog_b', 30)).toMatch(SHARE)
     expect(await set(world.admin, 'shop_a', 60)).toBe('')
-    expect(await set(blog, 'blog_a', 31)).toContain(SHARE)
+    expect(await set(blog, 'blog_a', 31)).toMatch(SHARE)
     expect(await set(blog, 'blog_a', 29)).toBe('')
   })
 
-  test('includes each copy of each volume that a service declares', () => {
-    const check = (replicas: number, standbys: number) => () => {
+  test('includes each copy that a service declares, on the nodes that may run it', () => {
+    setRooms(100, 100)
+    const check = (replicas: number, standbys: number, on?: string) => () => {
       const spec = volumeSpec('blog_db', {
         replicas,
+        ...(on && { on }),
         mounts: ['blog_{{.Task.Slot}}'],
         settings: { snapshots: true, standbys, sizeBytes: 10 * GIB },
         spec: { annotations: { name: 'blog_db', labels: new Map([[STACK_LABEL, 'blog']]) } },
@@ -454,8 +457,12 @@ describe('the disk space that a scope reserves', () => {
       checkShares({ caller, before: view(), after: viewAfter(view(), changes) }, changes)
     }
 
-    expect(check(5, 0)).not.toThrow()
-    expect(check(6, 0)).toThrow(SHARE)
-    expect(check(3, 1)).toThrow(SHARE)
+    const most = 5 * view().nodes.size
+    expect(most).toBeGreaterThan(6)
+    expect(check(most, 0)).not.toThrow()
+    expect(check(most + 1, 0)).toThrow(SHARE)
+    expect(check(most - 1, 1)).toThrow(SHARE)
+    expect(check(5, 0, 'alpha')).not.toThrow()
+    expect(check(6, 0, 'alpha')).toThrow(SHARE)
   })
 })
