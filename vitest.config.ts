@@ -65,10 +65,7 @@ const MAIN = ['cluster', 'rolling-update', 'routes', 'stack'].map(
  * time. The load from another cluster on the same CPUs could make them fail. The dashboard's tests
  * run alone because Chromium aborts its requests when another cluster creates a network interface.
  */
-const ALONE = [
-  ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections'],
-  ...['released-upgrade', 'short-outage'],
-]
+const ALONE = ['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'short-outage']
   .map((name) => `test/e2e/${name}.test.ts`)
   .concat(LONG_ALONE_FILES)
 /** Tests whose daemons run no containers, and that spend most of their time waiting for timeouts. */
@@ -107,7 +104,7 @@ const config: ViteUserConfig = {
         test: {
           ...e2e,
           name: 'e2e-long',
-          include: LONG_FILES.filter((path) => !ALONE.includes(path)),
+          include: LONG_FILES.filter((path) => !ALONE.includes(path) && !UNIT.includes(path)),
           maxWorkers: 2,
           sequence: { groupOrder: 1 },
         },

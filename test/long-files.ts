@@ -1,5 +1,5 @@
 /**
- * Lists the end-to-end files that CI runs in turns, because it has 50 minutes. Each has its time in
+ * Lists the test files that CI runs in turns, because it has 50 minutes. Each has its time in
  * seconds on two busy cores, as `npm run test:all` records it in `.cache/test`.
  */
 import { divide, type Share } from './shares.ts'
@@ -47,6 +47,7 @@ const SECONDS = {
   rebuild: 40,
   'registry-logins': 50,
   rehearse: 100,
+  'released-backup': 430,
   'renumbered-lan': 50,
   restic: 320,
   restore: 300,
@@ -58,27 +59,34 @@ const SECONDS = {
   succession: 260,
   'timeline-page': 170,
   transcripts: 180,
+  upgrade: 70,
   'volume-checkpoints': 80,
   'volume-damage': 90,
   'volume-inodes': 50,
   'volume-plugins': 70,
   'volume-room': 40,
+  'volume-transfers': 90,
 }
 /** These files run without other load, so they take the place of two. */
 const ALONE_SECONDS = {
   'logins-guide': 110,
   'no-gap': 80,
+  'released-upgrade': 450,
   'silent-node': 60,
   'upgrade-guide': 340,
   // Another test's mount namespace would keep a volume mounted, and so spoil a switch of sides.
   'volume-mirrors': 120,
 }
-/** A share adds about nine minutes to a run, on each of the two cores. */
-const SHARE_SECONDS_MAX = 2 * 9 * 60
+const SIMULATED_SECONDS = { 'careless/planted': 230, machine: 110, 'solo/solo': 170 }
+/** A share adds about eight minutes to a run, on each of the two cores. */
+const SHARE_SECONDS_MAX = 2 * 8 * 60
 
 const COSTS: ReadonlyMap<string, number> = new Map([
   ...Object.entries(SECONDS).map(([name, seconds]) => [pathOf(name), seconds] as const),
   ...Object.entries(ALONE_SECONDS).map(([name, seconds]) => [pathOf(name), 2 * seconds] as const),
+  ...Object.entries(SIMULATED_SECONDS).map(
+    ([name, seconds]) => [`test/sim/${name}.test.ts`, seconds] as const,
+  ),
 ])
 
 /** The longest file comes first. */

@@ -104,7 +104,7 @@ async function runRest(isAll: boolean): Promise<readonly Phase[]> {
   const { files, seeds } = isAll ? { files: LONG_FILES, seeds: FURTHER_SEEDS } : takeShare()
   const otherFiles = LONG_FILES.filter((path) => !files.includes(path))
   const simulated = runProject('simulated', {
-    selection: ['--project=unit*', '--testTimeout=3000000', SIMULATED],
+    selection: ['--project=unit*', '--testTimeout=3000000', SIMULATED, ...exclude(otherFiles)],
     isBeside: true,
     isIdle: true,
     workers: 1,

@@ -10,11 +10,9 @@ const LONGEST: readonly string[] = [
   'test/guards/cost.test.ts',
   'test/docker/transcripts.test.ts',
   'test/fuzz/routes.fuzz.test.ts',
-  'test/sim/solo/solo.test.ts',
-  'test/sim/machine.test.ts',
   ...LONG_FILES,
   ...[
-    ...['released-backup', 'volume-transfers', 'containerd', 'overlay', 'exec', 'sandbox'],
+    ...['containerd', 'overlay', 'exec', 'sandbox'],
     ...['docker-clients', 'mcp', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),
 ]

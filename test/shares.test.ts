@@ -32,7 +32,7 @@ test.each([
   { hours: 24, rounds: 3 },
   { hours: 7 * 24, rounds: 3 },
 ])('a run every $hours hours reaches every share', ({ hours, rounds }) => {
-  for (let count = 2; count <= 12; count++) {
+  for (let count = 2; count <= listShares([]).length; count++) {
     const chosen = Array.from({ length: rounds * count }, (_, run) =>
       chooseShare(count, Date.UTC(2027, 0, 1) + run * hours * HOUR_MS, undefined),
     )
