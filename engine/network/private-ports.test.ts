@@ -33,5 +33,6 @@ test.each([
   expect([...text.matchAll(/^ {4}(.*)tcp dport 15432 /gm)].map(([, match]) => match)).toEqual(
     matches,
   )
+  expect(text).toMatch(/ return\n +drop\n/)
   expect(findRulesetFault(text)).toBeUndefined()
 })
