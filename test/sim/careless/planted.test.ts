@@ -20,6 +20,15 @@ const BUGS: readonly (Mutant & { readonly from: number; readonly step?: number }
     from: 273,
   },
   {
+    name: 'restored code that starts on any surviving data',
+    file: 'manager/model/backups/surviving-code.ts',
+    search: "volume.restoredCode !== '' && volume.restoredCode === getVolumeCode(view, volume)",
+    replacement: 'false',
+    caughtBy: 'CO18: a restore starts',
+    why: 'An older database server opens the files of a newer one.',
+    from: 29_001_553,
+  },
+  {
     name: 'a standby that goes with the replaced data',
     file: 'manager/volumes/replaced-copies.ts',
     search: ', ...ofStandbys]',
