@@ -43,6 +43,15 @@ function readImage(swarm: StackSwarm): string | undefined {
   return swarm.getService('web').spec?.task?.container?.image
 }
 
+test('a failed --make-preview says that the stack does not expire', async () => {
+  const swarm = await start()
+  breakRoute(swarm)
+
+  const { err } = await deploy(swarm, '', '--expires', '300d', '--make-preview')
+
+  expect(err).toContain('stack shop was no preview at first, and no longer expires')
+})
+
 test('a good deployment says that it was verified', async () => {
   const result = await deploy(await start(), '')
 

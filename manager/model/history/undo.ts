@@ -14,6 +14,8 @@ import { isSameProgram } from '../outdated-task.ts'
 import { listMissingReferences } from '../references.ts'
 import { findRouteObstacle } from '../routes/claims.ts'
 import { keepServiceGuards, keepStackGuards } from '../routes/kept-guards.ts'
+import { rollBackPreview } from '../stack-settings/previews.ts'
+import { readSettings } from '../stack-settings/settings.ts'
 import { findStackName, listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { listWrittenMounts, rollBack } from '../update-status.ts'
@@ -62,6 +64,7 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
   const notes = [
     ...limitNotes(keepStackGuards(view, name, specs).notes),
+    ...rollBackPreview(view, readSettings(view, name), true).warnings,
     ...[...swaps].map(
       ([{ spec }, { text }]) => `service ${nameOfSpec(spec)} keeps its version, or else ${text}`,
     ),

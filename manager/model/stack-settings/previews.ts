@@ -10,6 +10,7 @@ import { listVolumeMounts, type VolumeMount } from '../../../rules/volume-mounts
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { hasLeftNetworks } from '../networks.ts'
+import { getRoutingSpec } from '../routes/routes.ts'
 import { findVolume, isNodeLost, mayHaveVolume, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
 import { getClusterEpoch } from '../volumes/mirror-link.ts'
 
@@ -38,6 +39,25 @@ export const ROLLED_BACK_EPOCH: number = Number.MAX_SAFE_INTEGER
 export function getPreviewState(view: View, preview: Preview): 'waiting' | 'held' | 'ending' {
   if (preview.clusterEpoch !== getClusterEpoch(view)) return 'held'
   return preview.end === 'none' ? 'waiting' : 'ending'
+}
+
+/**
+ * Returns the stack's preview after a rollback. That ends an expiry which `--make-preview` has set, so
+ * that the stack is not removed later. Only a user may end the login of previews with it.
+ */
+export function rollBackPreview(
+  view: View,
+  { stack, preview }: StackSettings,
+  isAutomatic: boolean,
+): { readonly preview: Preview | undefined; readonly warnings: readonly string[] } {
+  if (!preview?.wasOrdinary || preview.end !== 'none') return { preview, warnings: [] }
+  const ended = `stack ${stack} was no preview at first, and no longer expires`
+  if (!isAutomatic || getRoutingSpec(view).previewLogin === '')
+    return { preview: undefined, warnings: [ended] }
+  return {
+    preview: { ...preview, clusterEpoch: ROLLED_BACK_EPOCH },
+    warnings: [`${ended}, but keeps the login of previews until "tsswarm stack keep ${stack}"`],
+  }
 }
 
 /** Returns the stacks whose prefix a name has. */

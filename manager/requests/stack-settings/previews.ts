@@ -19,12 +19,10 @@ import { stripStack } from '../../../rules/stack/export/names.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
 import { nameInSlot, withKeptLike } from '../../model/mounts/kept-volumes.ts'
-import { getRoutingSpec } from '../../model/routes/routes.ts'
 import {
   getPreviewState,
   hasPreview,
   listLostVolumes,
-  ROLLED_BACK_EPOCH,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import { findStackName, getLastNumber, listStackServices } from '../../model/stacks.ts'
@@ -63,25 +61,6 @@ export function deployPreview(
   )
   const own = new Set(getPreviewState(view, preview) === 'held' ? [] : preview.volumes)
   return { preview, services: services.map((spec) => withoutProtection(spec, own)) }
-}
-
-/**
- * Returns the stack's preview after a rollback. That ends an expiry which `--make-preview` has set, so
- * that the stack is not removed later. Only a user may end the login of previews with it.
- */
-export function rollBackPreview(
-  view: View,
-  { stack, preview }: StackSettings,
-  isAutomatic: boolean,
-): { readonly preview: Preview | undefined; readonly warnings: readonly string[] } {
-  if (!preview?.wasOrdinary || preview.end !== 'none') return { preview, warnings: [] }
-  const ended = `stack ${stack} was no preview at first, and no longer expires`
-  if (!isAutomatic || getRoutingSpec(view).previewLogin === '')
-    return { preview: undefined, warnings: [ended] }
-  return {
-    preview: { ...preview, clusterEpoch: ROLLED_BACK_EPOCH },
-    warnings: [`${ended}, but keeps the login of previews until "tsswarm stack keep ${stack}"`],
-  }
 }
 
 /** Lets a held preview that is deployed with an expiry start its lost volumes empty. */
