@@ -1,24 +1,15 @@
 /** Tests the limits on reloads and on the workers that they leave behind. */
 import { expect, test } from 'vitest'
-import { FIRST_PACE, listSurplus, paceReloads } from './old-workers.ts'
+import { getReloadPauseMs, listSurplus } from './old-workers.ts'
 
 const MIB = 2 ** 20
 
 test.each([
-  [100, [1_900, 1_900, 1_900, 1_900, 1_900]],
-  [6_000, [0, 0, 0, 12_000, 18_000]],
-  [50_000, [60_000, 60_000, 60_000, 60_000, 60_000]],
-])('reloads in a row that take %i ms are followed by pauses of %j ms', (tookMs, pausesMs) => {
-  let [pace, startMs] = [FIRST_PACE, 0]
-
-  const found = pausesMs.map(() => {
-    const endMs = startMs + tookMs
-    pace = paceReloads(pace, startMs, endMs)
-    startMs = Math.max(endMs, pace.dueMs)
-    return startMs - endMs
-  })
-
-  expect(found).toEqual(pausesMs)
+  [100, 1_900],
+  [4_000, 12_000],
+  [50_000, 60_000],
+])('a reload that takes %i ms is followed by a pause of %i ms', (tookMs, pauseMs) => {
+  expect(getReloadPauseMs(tookMs)).toBe(pauseMs)
 })
 
 test.each([

@@ -15,10 +15,9 @@ import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
 import { admitTasks } from '../../../engine/router/new-guards.ts'
 import {
-  FIRST_PACE,
+  getReloadPauseMs,
   listSurplus,
-  paceReloads,
-  postponeReload,
+  RELOAD_PAUSE_MS,
 } from '../../../engine/router/old-workers.ts'
 import { findApprover } from '../../../engine/router/on-demand.ts'
 import type { RoutePlan } from '../../../engine/router/route-plan.ts'
@@ -112,7 +111,7 @@ export class Router {
   #worker: CurrentWorker | undefined
   #ports: readonly number[]
   #isStopped = false
-  #pace = FIRST_PACE
+  #reloadDueMs = 0
   #timer: NodeJS.Timeout | undefined
   #watchTimer: NodeJS.Timeout | undefined
   /** The certificates that the worker has got. */
@@ -190,7 +189,7 @@ export class Router {
     if (this.#worker === undefined) return
     await this.#handOver()
     this.#worker?.retire()
-    this.#pace = FIRST_PACE
+    this.#reloadDueMs = 0
     await this.#passes.request()
     await awaitOpenRequests(this.#master)
   }
@@ -329,7 +328,7 @@ export class Router {
     const planLatest = (of: RoutePlan) => this.#planServers(of, this.#findInput() ?? input)
     // Checking the files is slow, and must not delay the new route's certificate.
     if (await this.#alone(async () => running?.addRoutes(config, planLatest)))
-      this.#pace = postponeReload(this.#pace, performance.now())
+      this.#reloadDueMs = Math.max(this.#reloadDueMs, performance.now() + RELOAD_PAUSE_MS)
     const { httpPort, httpsPort } = plan.settings
     this.#meter.setRoutes(plan, running?.rename(plan) ?? plan)
     if (namespace === undefined) throw new SwarmError('failed-precondition', NO_SANDBOX)
@@ -342,7 +341,7 @@ export class Router {
     const certificates = await this.#plans.checkCertificates(table, loaded)
     this.#files.writeCertificates(certificates.files)
     const sinceMs = performance.now()
-    const isDue = running === undefined || sinceMs >= this.#pace.dueMs
+    const isDue = running === undefined || sinceMs >= this.#reloadDueMs
     if (isDue && this.#written?.version !== version)
       this.#write(await this.#plans.checkRoutes(table))
     await this.#options.keeper.startRouter({ namespace, httpPort, httpsPort })
@@ -373,7 +372,7 @@ export class Router {
       else if (this.#written?.version === config.version) return
     }
     if (sinceMs === undefined) {
-      const waitMs = Math.max(0, this.#pace.dueMs - performance.now())
+      const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
       this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
@@ -383,7 +382,7 @@ export class Router {
     const after = await this.#master
       .reload(processes, (replaced) => this.#takeOver(replaced, config))
       .finally(() => {
-        this.#pace = paceReloads(this.#pace, sinceMs, performance.now())
+        this.#reloadDueMs = performance.now() + getReloadPauseMs(performance.now() - sinceMs)
       })
     if (after === undefined || after.current === worker.pid)
       throw this.#newFailure('could not reload')
