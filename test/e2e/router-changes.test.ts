@@ -151,6 +151,8 @@ describe('beside the slow passwords of another service', () => {
     // The check and the reload take about half of the time each.
     const totalMs = timesMs.reduce((sum, ms) => sum + ms + 100, 0)
     expect(Math.max(...timesMs)).toBeLessThan(totalMs / 5)
+    // Without a task, the router would hold the request beyond the pause that the next test needs.
+    await world.setTasks(tasks)
     expect((await world.ask('https://app.test/')).status).toBe(401)
   })
 
