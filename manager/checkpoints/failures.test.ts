@@ -4,6 +4,7 @@ import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyStackRemove, emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
+import { emptyVolumeRemove } from '../../proto/gen/volumes.ts'
 import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
 import { getScheduleStatus } from '../model/schedules/runs.ts'
 import { listRevisions } from '../model/stacks.ts'
@@ -56,6 +57,22 @@ describe('a deployment without a point', () => {
     expect(findVerdict(swarm, 2)).toMatchObject({ state: 'failed', rollbackRevision: 3 })
     expect(findVerdict(swarm, 2)?.reason).toMatch(verdict)
     expect([swarm.starts, swarm.running('shop_db')[0]?.id]).toEqual([[], old?.id])
+  })
+
+  test('does not hold up a new volume that gets the name of the removed one', () => {
+    const both: Services = { db: { mounts: ['data', 'wal'] } }
+    const swarm = spoil(open(both))
+    swarm.deploy('v2', both)
+    swarm.pass(MINUTE_MS)
+    swarm.remove('shop_db')
+    swarm.mend(MINUTE_MS)
+    swarm.ask({ kind: 'remove', remove: { ...emptyVolumeRemove, nodeId: 'n1' } }, 'wal')
+    swarm.pass(MINUTE_MS)
+
+    swarm.deploy('v3', both)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.running('shop_db')).toHaveLength(1)
   })
 
   test('goes on if the loss is accepted, and the next one asks again', () => {

@@ -8,8 +8,9 @@ import { stateOf, withState } from '../../model/checkpoints/sets.ts'
 import { listRemovedCopies } from '../../model/volumes/copies.ts'
 import type { Step } from '../step.ts'
 
-/** Returns the volume whose checkpoints are set aside with its current copy. */
-export function withCheckpointsAside(volume: SwarmVolume, now: number): SwarmVolume {
+/** Returns the volume whose checkpoints are set aside with its current copy. Their failures end. */
+export function withCheckpointsAside(given: SwarmVolume, now: number): SwarmVolume {
+  const volume = given.checkpoints ? withState(given, { error: '', refusal: '' }) : given
   const all = stateOf(volume).points
   const points = all.filter(({ isDropped }) => !isDropped)
   if (points.length === 0) return volume
