@@ -369,8 +369,10 @@ test.each([
     swarm.pass(2 * LIFETIME_MS)
 
     expect(hasPreviewLogin(swarm.view, swarm.service('pr_db'))).toBe(isKept)
-    const causes = listNow(swarm.view).map(({ cause }) => cause)
-    expect(causes.some((cause) => cause?.includes('--make-preview has failed'))).toBe(isKept)
+    const found = listNow(swarm.view).filter(({ cause }) => cause?.includes('after --make-preview'))
+    expect(found).toMatchObject(
+      isKept ? [{ fix: expect.not.stringContaining('stack expire') }] : [],
+    )
   },
 )
 

@@ -110,6 +110,13 @@ function checkPreview(view: View, settings: PreviewSettings): Finding | undefine
   const state = getPreviewState(view, preview)
   if (state === 'waiting') return checkData(view, settings)
   const key = `preview ${stack} ${state}`
+  if (preview.clusterEpoch === ROLLED_BACK_EPOCH)
+    return {
+      key,
+      title: `stack ${stack} still has the login of previews`,
+      cause: 'it was rolled back after --make-preview, and a rollback keeps that login',
+      fix: `run 'tsswarm stack keep ${stack}' to end the login, or deploy it again with --expires`,
+    }
   const lost = listLostVolumes(view, stack).map(({ name }) => name)
   if (lost.length > 0)
     return {
@@ -123,10 +130,7 @@ function checkPreview(view: View, settings: PreviewSettings): Finding | undefine
     return {
       key,
       title: `preview ${stack} does not expire`,
-      cause:
-        preview.clusterEpoch === ROLLED_BACK_EPOCH
-          ? 'its deployment with --make-preview has failed, and it still has the login of previews'
-          : 'the swarm was restored, so its expiry may be outdated',
+      cause: 'the swarm was restored, so its expiry may be outdated',
       fix: `run 'tsswarm stack expire ${stack}' or 'tsswarm stack keep ${stack}'; its volumes stay either way`,
     }
   return {

@@ -32,7 +32,7 @@ export function findPreview(
   return settings?.preview
 }
 
-/** No swarm has this epoch, so a preview with it is held. */
+/** `rollBackPreview` stores this as a preview's epoch. No swarm has it, so the preview never expires. */
 export const ROLLED_BACK_EPOCH: number = Number.MAX_SAFE_INTEGER
 
 /** A restored swarm holds its previews, because a user may have kept one since the backup. */
@@ -42,8 +42,9 @@ export function getPreviewState(view: View, preview: Preview): 'waiting' | 'held
 }
 
 /**
- * Returns the stack's preview after a rollback. That ends an expiry which `--make-preview` has set, so
- * that the stack is not removed later. Only a user may end the login of previews with it.
+ * Returns the stack's preview after a rollback. A rollback undoes `--make-preview`, so that the stack
+ * is not removed later. That would also end the login of previews, so if the swarm has such a login,
+ * an automatic rollback only stops the expiry.
  */
 export function rollBackPreview(
   view: View,

@@ -8,7 +8,10 @@ import { stateOf, withState } from '../../model/checkpoints/sets.ts'
 import { listRemovedCopies } from '../../model/volumes/copies.ts'
 import type { Step } from '../step.ts'
 
-/** Returns the volume whose checkpoints are set aside with its current copy. Their failures end. */
+/**
+ * Returns the volume whose checkpoints are set aside with its current copy. It also clears the last
+ * failure, which would otherwise keep the tasks of a new volume with this name from starting.
+ */
 export function withCheckpointsAside(given: SwarmVolume, now: number): SwarmVolume {
   const volume = given.checkpoints ? withState(given, { error: '', refusal: '' }) : given
   const all = stateOf(volume).points
