@@ -1,7 +1,7 @@
 /**
  * Releases versions of one routed service, with the real handlers and control loops. The start of an
- * image's name says how its tasks behave: `crash` fails after 3 s, `stillborn` fails before it runs, and
- * `hang` never becomes healthy.
+ * image's name says how its tasks behave: `crash` fails after 3 s, `stillborn` fails before it runs,
+ * `unprepared` is rejected by its node, and `hang` never becomes healthy.
  */
 import { defined } from '../lib/assert.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
@@ -132,11 +132,13 @@ export class CanaryWorld {
     const { world } = this
     const image = imageOf(task)
     if (!isWanted(task.desiredState)) world.report(task.id, 'shutdown')
+    else if (image.startsWith('unprepared') && task.nodeId !== '')
+      world.report(task.id, 'rejected', { error: 'port 8081/tcp is in use on this node' })
     else if (getState(task) === 'running') {
       if (image.startsWith('crash') && world.now >= task.runningClusterMs + 3_000)
         world.report(task.id, 'failed', { error: 'exit 1' })
     } else if (task.desiredState === 'running' && image.startsWith('stillborn'))
-      world.report(task.id, 'failed', { error: 'port is already allocated' })
+      world.report(task.id, 'failed', { error: 'no such program' })
     else if (task.desiredState === 'running')
       world.report(task.id, image.startsWith('hang') ? 'starting' : 'running')
   }

@@ -57,6 +57,7 @@ export function newHost(calls: Partial<Host> = {}): Host {
     probeRoutes: async () => [],
     readSiteRoutes: () => Promise.resolve([]),
     detachNetwork: refuse,
+    checkPorts: refuse,
     openPorts: refuse,
     closePorts: refuse,
     run: refuse,

@@ -119,8 +119,11 @@ export class Preparation {
     const spec = task.spec ?? emptyTaskSpec
     if ((await findRecord(this.#options.client, task.id)) !== undefined) return
     const network = newNetworkOptions(task, container, standalone)
-    const { images } = this.#options
+    const { host, images } = this.#options
     const isStored = standalone !== undefined
+    const ports = (task.endpoint?.ports ?? []).filter(({ publishMode }) => publishMode === 'host')
+    // The old task stops before this one opens its ports, and a rollback reopens no closed port.
+    if (!isStored && network.mode === 'link' && ports.length > 0) await host.checkPorts(ports)
     const stack = isStored ? undefined : (task.serviceAnnotations?.labels.get(STACK_LABEL) ?? '')
     const request = { ...container, serviceId: task.serviceId, onPull, isStored, stack }
     images.claim(task.id, container.image)
@@ -134,7 +137,7 @@ export class Preparation {
           return { imageId, chainId }
         }),
       )
-      const rootLabels = newMountLabels(this.#options.host.facts.snapshotter, mounted)
+      const rootLabels = newMountLabels(host.facts.snapshotter, mounted)
       const wanted = { spec, container, image, network, standalone, rootLabels }
       const parts = await this.#assemble(task, wanted)
       throwIfAborted(signal)

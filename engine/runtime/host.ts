@@ -85,6 +85,8 @@ export interface Host {
   readSiteRoutes(): Promise<readonly string[]>
   /** Removes the network namespace that `attachNetwork` created. Idempotent. */
   detachNetwork(taskId: string): Promise<void>
+  /** Throws like `openPorts` if the node or a program outside of containers needs one of the ports. */
+  checkPorts(ports: readonly PortConfig[]): Promise<void>
   /**
    * Reserves the published ports on the host and forwards their connections to the task. Returns
    * the ports with `publishedPort` filled in. If any port is in use, opens none of them and throws

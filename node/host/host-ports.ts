@@ -129,7 +129,7 @@ export class HostPorts {
     const busy = new Set(this.#options.refusedPorts.keys())
     for (;;) {
       const chosen = this.#choose(id, ports, lastPorts, busy)
-      for (const port of chosen) await this.#checkPublishable(port)
+      for (const port of chosen) await this.checkPublishable(port)
       try {
         return await this.#open(id, chosen)
       } catch (error) {
@@ -191,7 +191,11 @@ export class HostPorts {
     await this.#options.keeper.closePorts(id)
   }
 
-  async #checkPublishable({ protocol, publishedPort }: PublishedPort): Promise<void> {
+  /** Throws if the node itself needs the port, or lacks its protocol. */
+  async checkPublishable({
+    protocol,
+    publishedPort,
+  }: Pick<PublishedPort, 'protocol' | 'publishedPort'>): Promise<void> {
     const name = `port ${publishedPort}/${protocol}`
     const owner = this.#options.refusedPorts.get(`${publishedPort}/${protocol}`)
     if (owner !== undefined) {

@@ -54,7 +54,7 @@ import { IngressPorts } from './ingress-ports.ts'
 import { newKernel } from './kernel.ts'
 import { NeighbourLimit } from './neighbour-limit.ts'
 import { HostPlugins } from './plugins/host-plugins.ts'
-import { findListener, withPortUser } from './port-users.ts'
+import { checkUnused, findListener, withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
 import { Router, type RouterOptions } from './router/router.ts'
 import { installRuncProgram } from './runc-program.ts'
@@ -542,6 +542,17 @@ export class KeeperHost implements Host {
 
   detachNetwork(taskId: string): Promise<void> {
     return this.#network.detach(taskId)
+  }
+
+  async checkPorts(ports: readonly PortConfig[]): Promise<void> {
+    // A port on some addresses may share its number with a program on others.
+    const wide = ports.filter((port) => port.address === '' && port.interface === '')
+    try {
+      for (const port of ports) await this.#ports.checkPublishable(port)
+      await checkUnused(this.#keeper, wide)
+    } catch (error) {
+      throw await withPortUser(this.#keeper, error, ports)
+    }
   }
 
   async openPorts(taskId: string, options: PortOptions): Promise<readonly PortConfig[]> {

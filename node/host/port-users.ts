@@ -5,6 +5,7 @@
  */
 
 import { once } from 'node:events'
+import { readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import type { PublishedPort } from '../../engine/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -14,6 +15,14 @@ import { newFacts } from '../../rules/reasons/codes.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 
 type Port = Pick<PublishedPort, 'protocol' | 'publishedPort'>
+
+type Socket = {
+  /** Such as `tcp 8080`. */
+  readonly port: string
+  readonly user: string
+  readonly pid: number | undefined
+  readonly isBound: boolean
+}
 
 export type FailedPort = { readonly port: Port; readonly error: SwarmError }
 
@@ -64,6 +73,31 @@ export async function withPortUser(
   return new SwarmError(code, message, { cause: error, retriable, facts })
 }
 
+/**
+ * Throws if a program of the host listens on one of the ports. The keeper and containers do not count,
+ * because they may hold the port for a task that is about to stop.
+ */
+export async function checkUnused(
+  keeper: Pick<KeeperClient, 'run' | 'pid'>,
+  ports: readonly Port[],
+): Promise<void> {
+  const fixed = ports.filter(({ publishedPort }) => publishedPort > 0)
+  for (const { port, pid, isBound } of await listSockets(keeper, fixed)) {
+    const taken = fixed.find((each) => `${each.protocol} ${each.publishedPort}` === port)
+    if (taken === undefined || !isBound || pid === (await keeper.pid())) continue
+    if (pid === undefined || (await readPidNamespace(pid)) === (await readPidNamespace('self')))
+      throw new SwarmError(
+        'already-exists',
+        `port ${taken.publishedPort}/${taken.protocol} is in use on this node`,
+      )
+  }
+}
+
+/** Returns undefined if the process has ended. */
+function readPidNamespace(pid: number | 'self'): Promise<string | undefined> {
+  return readlink(`/proc/${pid}/ns/pid`).catch(() => undefined)
+}
+
 /** Returns the program that listens on a TCP port, or undefined if the port is free. */
 export async function findListener(
   keeper: Pick<KeeperClient, 'run'>,
@@ -89,15 +123,7 @@ async function findUsers(
   keeper: Pick<KeeperClient, 'run'>,
   ports: readonly Port[],
 ): Promise<ReadonlyMap<string, string>> {
-  if (ports.length === 0) return new Map()
-  const filter = ports.map(({ publishedPort }) => `sport = :${publishedPort}`).join(' or ')
-  const { stdout } = await keeper.run(['ss', '-Hantup', `( ${filter} )`]).catch((error) => {
-    // If `ss` is not installed or the helper process that runs it is unreachable, report the port
-    // without naming the program.
-    if (!(error instanceof SwarmError)) throw error
-    return { stdout: '' }
-  })
-  const sockets = stdout.split('\n').flatMap((line) => parseSocket(line) ?? [])
+  const sockets = await listSockets(keeper, ports)
   const bound = sockets.filter(({ isBound }) => isBound)
   const others = sockets.filter(({ isBound }) => !isBound)
   // If several sockets use the same port, report the program with the listening socket. A Map keeps
@@ -105,10 +131,23 @@ async function findUsers(
   return new Map([...bound, ...others].toReversed().map(({ port, user }) => [port, user]))
 }
 
+async function listSockets(
+  keeper: Pick<KeeperClient, 'run'>,
+  ports: readonly Port[],
+): Promise<readonly Socket[]> {
+  if (ports.length === 0) return []
+  const filter = ports.map(({ publishedPort }) => `sport = :${publishedPort}`).join(' or ')
+  const { stdout } = await keeper.run(['ss', '-Hantup', `( ${filter} )`]).catch((error) => {
+    // If `ss` is not installed or the helper process that runs it is unreachable, report the port
+    // without naming the program.
+    if (!(error instanceof SwarmError)) throw error
+    return { stdout: '' }
+  })
+  return stdout.split('\n').flatMap((line) => parseSocket(line) ?? [])
+}
+
 /** Parses a line such as `tcp LISTEN 0 9 *:80 *:* users:(("nginx",pid=7,fd=3))`. */
-function parseSocket(
-  line: string,
-): { readonly port: string; readonly user: string; readonly isBound: boolean } | undefined {
+function parseSocket(line: string): Socket | undefined {
   const [protocol = '', state = '', , , local = ''] = line.split(/\s+/)
   const isBound = BOUND.includes(state)
   const [, name = '', pid] = /users:\(\("(.*?)",pid=(\d+)/.exec(line) ?? []
@@ -119,6 +158,7 @@ function parseSocket(
   return {
     port: `${protocol} ${local.slice(local.lastIndexOf(':') + 1)}`,
     user: pid === undefined ? 'the kernel itself, such as WireGuard or NFS,' : program,
+    pid: pid === undefined ? undefined : Number(pid),
     isBound,
   }
 }

@@ -488,6 +488,20 @@ test('the node’s own ports and ports in use are refused with a specific error'
   })
 })
 
+test('a check finds a port that a program uses, and lets one pass that an old task holds', async () => {
+  const host = await openHost()
+  const link = await host.attachNetwork('t1', { mode: 'link', hostname: 't1', networks: [] })
+  await host.openPorts('t1', { address: link.address ?? '', ports: [hostPort(9001)] })
+  await serve(HOST, 9000)
+
+  await host.checkPorts([hostPort(9001), hostPort(9002), hostPort(0)])
+
+  await expect(host.checkPorts([hostPort(22)])).rejects.toThrow('port 22/tcp belongs to ssh')
+  await expect(host.checkPorts([hostPort(9002), hostPort(9000)])).rejects.toThrow(
+    /^port 9000\/tcp is in use on this node: .* uses it/,
+  )
+})
+
 test('a new daemon adopts links and ports, and a new keeper opens the ports again', async () => {
   const before = await openHost()
   const link = await before.attachNetwork('t1', { mode: 'link', hostname: 't1', networks: [] })

@@ -109,20 +109,27 @@ const inHost = (number: number) => ({
   endpoint: { ports: [port(number, IN_HOST)] },
 })
 
-test('a port in host mode keeps its number if no task could start with the new one', () => {
-  const shop = new CanaryWorld({ replicas: 1, spec: inHost(8080) })
+test.each([
+  ['unprepared', 1, 8080],
+  ['unprepared', 3, 8080],
+  ['stillborn', 1, 8081],
+  ['stillborn', 3, 8081],
+])('after an update with %s tasks, %i of them publish %i in host mode', (image, old, number) => {
+  const shop = new CanaryWorld({ replicas: old, spec: inHost(8080) })
+  shop.world.isPreparing = image !== 'unprepared'
 
-  shop.update('stillborn', undefined, { spec: inHost(8081) }).run(60)
+  shop.update(image, undefined, { spec: inHost(8081) }).run(90)
 
-  expect([shop.count(), shop.web.spec?.endpoint]).toMatchObject([{ old: 1 }, inHost(8080).endpoint])
+  expect([shop.count(), shop.web.spec?.endpoint]).toMatchObject([{ old }, inHost(number).endpoint])
 })
 
 test('a rollback waits if another service has taken the former port in host mode', () => {
   const shop = new CanaryWorld({ replicas: 1, spec: inHost(8080) })
   const other = { ...shop.specOf('other'), annotations: { name: 'other', labels: new Map() } }
   const endpoint = other.endpoint && { ...other.endpoint, ports: [port(8080)] }
+  shop.world.isPreparing = false
 
-  shop.update('stillborn', undefined, { spec: inHost(8081) })
+  shop.update('unprepared', undefined, { spec: inHost(8081) })
   shop.send({ kind: 'serviceCreate', serviceCreate: { spec: { ...other, endpoint } } }).run(60)
 
   expect(shop.message).toContain('publishes port 8080/tcp, which another service now uses')

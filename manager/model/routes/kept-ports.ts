@@ -1,10 +1,13 @@
 /** Chooses the published ports of a spec that returns automatically. `kept-guards.ts` asks for them. */
+import type { Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
+import { isWanted } from '../../../proto/task-state.ts'
 import { isWithinLimit, nameOfPort } from '../../../rules/routes/entrances.ts'
-import { nameKey } from '../../store/schema.ts'
+import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { getState } from '../task.ts'
 
 type Ports = readonly PortConfig[]
 
@@ -20,23 +23,25 @@ export function keepPortsClosed(
 ): { readonly closed: Ports; readonly open: Ports; readonly names: readonly string[] } {
   const own = listOwn(spec)
   const next = listOwn(present.find((each) => nameOfSpec(each) === nameOfSpec(spec)))
-  // A new number that no task could open has never replaced the old one, and may be the failure.
-  const known = [...own, ...listOpened(view, spec)]
-  const doubtful = next.filter(
-    (port) => port.publishMode === 'host' && !known.some((each) => isSameNumber(each, port)),
+  // A new number may be the failure. The old one returns only if it has never closed.
+  const unused = next.filter(
+    (port) =>
+      port.publishMode === 'host' &&
+      !own.some((each) => isSameNumber(each, port)) &&
+      own.some((each) => isSameTarget(each, port) && isStillHeld(view, spec, each, port)),
   )
   const isOpen = (port: PortConfig): boolean =>
     [
       ...(port.publishedPort === 0 ? next : present.flatMap(listOwn)).filter((each) =>
         isSameNumber(each, port),
       ),
-      ...doubtful.filter((each) => isSameTarget(each, port)),
+      ...unused.filter((each) => isSameTarget(each, port) && isStillHeld(view, spec, port, each)),
     ].some((each) => isWithinLimit(port, each))
   const [kept, closed] = [own.filter(isOpen), own.filter((port) => !isOpen(port))]
   const ofOthers = older.filter((each) => each !== spec).flatMap(listOwn)
   const taken = [...kept, ...ofOthers.filter(({ publishedPort }) => publishedPort > 0)]
   const added = next.filter(
-    (port) => !doubtful.includes(port) && !taken.some((each) => isSameNumber(each, port)),
+    (port) => !unused.includes(port) && !taken.some((each) => isSameNumber(each, port)),
   )
   const names = closed.map((port) => {
     const limited = added.find((each) => isSameNumber(each, port))
@@ -46,12 +51,18 @@ export function keepPortsClosed(
   return { closed, open: [...kept, ...added], names }
 }
 
-/** Returns the ports with which a task of the service has started. */
-function listOpened(view: View, spec: ServiceSpec): Ports {
+/** Returns whether tasks run with the `old` port, and none has stopped for one with the `next`. */
+function isStillHeld(view: View, spec: ServiceSpec, old: PortConfig, next: PortConfig): boolean {
   const [service] = view.services.by('name', nameKey(nameOfSpec(spec)))
-  return [...view.tasks.by('service', service?.id ?? '')]
-    .filter(({ runningClusterMs, status }) => runningClusterMs > 0 || status?.hostPorts[0])
-    .flatMap(({ endpoint }) => endpoint?.ports ?? [])
+  const listWith = (port: PortConfig): readonly Task[] =>
+    [...view.tasks.by('service', service?.id ?? '')].filter(({ endpoint }) =>
+      endpoint?.ports.some((each) => each.publishMode === 'host' && isSameNumber(each, port)),
+    )
+  const holders = listWith(old).filter(
+    (task) => getState(task) === 'running' && isWanted(task.desiredState),
+  )
+  const slots = new Set(holders.map(slotKey))
+  return slots.size > 0 && listWith(next).every((task) => slots.has(slotKey(task)))
 }
 
 function listOwn(spec: ServiceSpec | undefined): Ports {
