@@ -11,7 +11,7 @@
  */
 
 import type { RouterSettings } from '../../proto/gen/routes.ts'
-import { API_SERVICE_ID, isStream } from '../../rules/routes/route.ts'
+import { API_SERVICE_ID, isStream, UPDATE_HOLD_MS } from '../../rules/routes/route.ts'
 import { formatApiBackend, IS_CANARY, LOGINS, NOT_FOUND } from './backend.ts'
 import { CERTIFICATE_LIST } from './certificates.ts'
 import {
@@ -23,9 +23,10 @@ import {
   HOST,
 } from './client.ts'
 import { formatLookup, MAPS, MISDIRECTED, READ_PLACE, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
+import { ANY_PATH, formatGuardHolds, formatWaits } from './new-guards.ts'
 import { findApprover, formatApproval, formatWaiting } from './on-demand.ts'
 import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
-import { POSTGRES_GREETING } from './postgres.ts'
+import { IS_POSTGRES, POSTGRES_GREETING } from './postgres.ts'
 import { PROBE_SECTIONS } from './probes.ts'
 import { LISTENERS } from './process.ts'
 import { formatRelay, formatRelayRules, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS } from './relay.ts'
@@ -40,6 +41,10 @@ const CHALLENGE = quote(String.raw`^/[.]well-known/acme-challenge/[\w-]+$`)
 const ASKS_IF_READY = '{ path /.well-known/tsswarm/ready }'
 const ASKS_FOR_CANARY = '{ req.hdr(tsswarm-canary) -m str 1 }'
 const HAS_NO_TASK = '{ var(txn.route),nbsrv eq 0 }'
+const LACKS_GUARD = formatWaits('txn.route', ',txn.path')
+const STREAM_LACKS_GUARD = formatWaits('txn.stream', ANY_PATH)
+/** The sockets on which a connection that has waited for a guard reaches the next worker. */
+const STREAM_SOCKETS = ['tls', 'postgres']
 
 const LOGGED = '"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%ci"'
 const LOGGED_HOST = '"host":"%[var(txn.host),json(utf8s)]"'
@@ -120,7 +125,7 @@ function formatRouting(plan: RoutePlan): readonly string[] {
     ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
     ...formatCaseGuard(plan, 'txn.path'),
     // Most requests need none of the remaining rules. A path below /.well-known is unusual too.
-    `allow unless ${[IS_UNUSUAL, ASKS_FOR_CANARY, HAS_NO_TASK, '{ stopping }'].join(' || ')}`,
+    `allow unless ${[IS_UNUSUAL, ASKS_FOR_CANARY, HAS_NO_TASK, LACKS_GUARD, '{ stopping }'].join(' || ')}`,
     `set-log-level silent if ${ASKS_IF_READY}`,
     `${formatAnswer(503, 'this node is drained')} if ${ASKS_IF_READY} { str(leaving),map_str(${LIVE_MAP}) -m found }`,
     `${formatAnswer(200, 'ready')} if ${ASKS_IF_READY}`,
@@ -140,6 +145,13 @@ function formatHandOver(settings: RouterSettings): readonly string[] {
     `set-var(req.holds) var(txn.route),map_str(${MAPS.holds}) if ${HAS_NO_TASK} !${IS_CANARY}`,
     `set-var(req.holds) str(both) if { var(req.holds) -m str https } ${formatIsHttps(settings)}`,
     ...formatHolds(`{ var(req.holds) -m str both } ${HAS_NO_TASK}`),
+    // A guard may arrive while a request waits for a task.
+    'set-var(req.place) var(txn.path)',
+    `set-var(req.place) str(${ANY_PATH}) if ${IS_UNUSUAL}`,
+    ...formatGuardHolds(
+      formatWaits('txn.route', ',req.place'),
+      formatAnswer(503, 'the route is not ready'),
+    ),
     `set-var-fmt(txn.route) successor-%[${formatProtocol(settings)}] if { stopping }`,
   ]
 }
@@ -159,12 +171,26 @@ function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
   return [
     formatSection('frontend sni from tcp', [
       `bind "$${LISTENERS.https}"`,
+      ...STREAM_SOCKETS.map((name) => `bind abns@${id}-sni-${name} accept-proxy name ${name}`),
       ...formatTrust(settings),
       `tcp-request inspect-delay ${10_000 + (waiting.length > 0 ? HOLD_MS : 0)}ms`,
       ...POSTGRES_GREETING,
       'tcp-request content reject unless { req.ssl_hello_type 1 }',
-      ...choose('req.ssl_sni', MAPS.sni, waiting),
+      ...choose('req.ssl_sni', MAPS.sni, [
+        ...waiting,
+        ...formatLookup(plan, { into: 'txn.stream', map: MAPS.tcp }),
+        `set-var(txn.route) str(await-reload) if ${STREAM_LACKS_GUARD}`,
+      ]),
       `default_backend ${TO_WEB}`,
+    ]),
+    formatSection('backend await-reload from tcp', [
+      `tcp-request inspect-delay ${UPDATE_HOLD_MS + HOLD_MS}ms`,
+      ...['set-log-level silent', ...formatGuardHolds(STREAM_LACKS_GUARD, 'reject')].map(
+        (action) => `tcp-request content ${action}`,
+      ),
+      `use-server postgres if ${IS_POSTGRES}`,
+      'use-server tls if TRUE',
+      ...STREAM_SOCKETS.map((name) => `server ${name} abns@${id}-sni-${name} send-proxy-v2`),
     ]),
     formatSection('frontend ended from tcp', [
       `bind abns@${id}-${TO_TCP} accept-proxy ${TLS} alpn postgresql`,

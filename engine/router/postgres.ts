@@ -10,9 +10,13 @@ const ASKS_FOR_GSS = '0000000804d21630'
 
 /** For the frontend that reads the name. Each rule waits until a client has sent enough. */
 export const POSTGRES_GREETING: readonly string[] = [
+  // An old worker passes a client that it has greeted to this socket.
+  'tcp-request content set-var(txn.postgres) bool(1) if { so_name postgres }',
   `tcp-request content lua.postgres-answer N if { req.payload(0,8) -m bin ${ASKS_FOR_GSS} }`,
   `tcp-request content lua.postgres-answer S if { req.payload(0,8) -m bin ${ASKS_FOR_TLS} }`,
 ]
+
+export const IS_POSTGRES = '{ var(txn.postgres) -m found }'
 
 /** For a backend whose tasks end TLS. */
 export const POSTGRES_REPLAY = 'filter lua.postgres'

@@ -6,6 +6,7 @@
  * `del server` can free a server that a request still refers to.
  */
 import { CERTIFICATE_LIST, type CertificateFile, formatListEntry } from './certificates.ts'
+import { WAITS } from './new-guards.ts'
 import { type Backend, formatServer, LIVE_MAP, type ServerPlan } from './servers.ts'
 
 /** A reload is faster than the commands for more certificates than this. */
@@ -44,8 +45,9 @@ export function narrowWorker(
   return { ...worker, backends }
 }
 
-/** Returns the commands for the current worker. New tasks come before removals. */
+/** Returns the commands for the current worker: first for new guards, then new tasks, then removals. */
 export function listTaskCommands(worker: WorkerState, plan: ServerPlan): readonly string[] {
+  const guards: string[] = []
   const commands: string[] = []
   const removals: string[] = []
   let all: ReadonlySet<string> | undefined
@@ -62,11 +64,12 @@ export function listTaskCommands(worker: WorkerState, plan: ServerPlan): readonl
   }
   for (const [key, value] of plan.values) {
     const verb = worker.values.has(key) ? 'set' : 'add'
-    if (worker.values.get(key) !== value) commands.push(`${verb} map ${LIVE_MAP} ${key} ${value}`)
+    const list = value === WAITS ? guards : commands
+    if (worker.values.get(key) !== value) list.push(`${verb} map ${LIVE_MAP} ${key} ${value}`)
   }
   for (const key of worker.values.keys())
     if (!plan.values.has(key)) commands.push(`del map ${LIVE_MAP} ${key}`)
-  return [...commands, ...removals]
+  return [...guards, ...commands, ...removals]
 }
 
 /**

@@ -91,6 +91,12 @@ export class LoopbackRouter {
     await this.router.settle()
   }
 
+  /** Gives the router these routes with a port that is in use, so that it cannot reload for them. */
+  async setRoutesWithoutReload(world: RouteWorld, endpoints: readonly Endpoint[]): Promise<void> {
+    const httpPort = endpoints[0]?.exposedPort ?? 0
+    await this.setRoutes({ ...world, settings: { ...world.settings, httpPort } }, endpoints)
+  }
+
   setTasks(endpoints: readonly Endpoint[]): Promise<void> {
     return this.router.set({ nodeId: 'n1', table: this.#table, endpoints, namespace: '' })
   }

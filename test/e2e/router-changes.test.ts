@@ -92,6 +92,48 @@ test.each([
   expect((await world.ask('https://web.test/admin')).status).toBe(status)
 })
 
+describe('a guard that waits for its reload', () => {
+  const open = ['web.test,rate=99/s']
+  const guarded = { services: { web: [...open, 'web.test/admin,allow=127.0.0.2'] } }
+
+  test('counts for each spelling, fails no allowed client, and keeps no new task from other paths', async () => {
+    await world.serve({ services: { web: open } }, tasks.slice(1, 2))
+    const reloads = await countReloads()
+    await world.setRoutesWithoutReload(guarded, tasks.slice(2, 3))
+    const asked = [
+      ...['/admin', '/admin/x', '/ADMIN', '/%61dmin', '//admin'].map((path) => ({ path })),
+      { method: 'POST', body: 'x' },
+      { method: 'POST', body: 'x', localAddress: '127.0.0.2' },
+    ].map(async (options) => (await world.ask('https://web.test/admin', options)).status)
+
+    expect([await findTask('https://web.test/'), await countReloads()]).toEqual(['web-2', reloads])
+    await world.serve(guarded, tasks.slice(2, 3))
+
+    expect(await Promise.all(asked)).toEqual([403, 403, 400, 400, 400, 403, 200])
+  })
+
+  test('counts for a route that has borrowed a spare backend', async () => {
+    await world.serve({ services: { app: ['app.test,compress'] } }, tasks)
+    await world.setRoutes({ services: { app: ['app.test,compress'], web: ['web.test'] } }, tasks)
+    await findTask('https://web.test/')
+
+    await world.setRoutes({ services: { web: ['web.test,allow=10.0.0.1'] } }, tasks)
+
+    expect((await world.ask('https://web.test/')).status).toBe(403)
+  })
+
+  test('counts if a new daemon finds a worker whose routes it does not know', async () => {
+    await world.serve({ services: { web: open } }, tasks.slice(1, 2))
+    await world.restartDaemon()
+    await world.setRoutesWithoutReload(guarded, tasks.slice(2, 3))
+    const asked = world.ask('https://web.test/admin')
+
+    await world.serve(guarded, tasks.slice(2, 3))
+
+    expect((await asked).status).toBe(403)
+  })
+})
+
 test('among many routes, each request is counted once, and a changed task survives a crash', async () => {
   const idle = Array.from({ length: 20 }, (_, at) => `idle${at}.test`)
   await world.serve({ services: { app: idle, web: ['web.test'] } }, tasks.slice(0, 2))

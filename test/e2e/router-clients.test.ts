@@ -98,6 +98,29 @@ test.each(['plain-db.test', 'own-db.test'])('psql reaches %s by its name', async
 })
 
 test.each([
+  ['127.0.0.1', 'has met ann'],
+  ['10.0.0.1', 'SSL'],
+])('a new address list with %s counts for psql before its reload', async (address, outcome) => {
+  const settings = { trustedProxies: ['127.0.1.0/24'], maxHeaderBytes: 32 * 1_024 }
+  const services = {
+    ...ROUTES,
+    plain: ROUTES.plain.map((route) => `${route},allow=${address}`),
+    own: ROUTES.own.map((route) => `${route},allow=${address}`),
+  }
+  onTestFinished(() => serve(settings))
+  // This reload puts the next one off.
+  await serve({})
+  await world.setRoutes({ services, certificates, settings }, tasks)
+
+  const calls = ['plain-db.test', 'own-db.test'].map((host) => {
+    const place = `host=${host} hostaddr=127.0.0.1 port=${world.httpsPort} user=ann sslmode=require`
+    return expect(promisify(execFile)('psql', [place])).rejects.toThrow(outcome)
+  })
+
+  await Promise.all(calls)
+})
+
+test.each([
   [['postgresql'], 'postgresql'],
   [['mqtt'], false],
 ])('a TCP route answers the protocols %j with %s', async (ALPNProtocols, agreed) => {

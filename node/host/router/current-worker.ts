@@ -48,7 +48,7 @@ export class CurrentWorker {
   /** The plan that `#state` is known to match. */
   #settled: ServerPlan | undefined
   /** Undefined until the worker's version has matched a configuration. */
-  #served: (Served & Pick<RouterConfig, 'version' | 'frame'>) | undefined
+  #served: (Served & Pick<RouterConfig, 'version' | 'frame'> & { renamed: RoutePlan }) | undefined
   #renamed: (Served & { readonly result: RoutePlan }) | undefined
   #certificates: ReadonlySet<string> | undefined
   #givenCertificates: readonly CertificateFile[] | undefined
@@ -112,9 +112,9 @@ export class CurrentWorker {
     return this.#isOutdated ? undefined : this.#served?.version
   }
 
-  /** The routes that the worker has, if they are known. */
+  /** The routes that the worker has, with the names of their backends, if they are known. */
   get servedPlan(): RoutePlan | undefined {
-    return this.#served?.plan
+    return this.#served?.renamed
   }
 
   /** Returns the plan with the names of the backends that serve its routes in this worker. */
@@ -137,7 +137,8 @@ export class CurrentWorker {
     const part = whole ? undefined : findPlainPart(served.plan, config.plan)
     const loan = whole ?? (part && lendSpares(served, part))
     if (loan === undefined) return false
-    this.#served = { ...loan, version: whole ? config.version : '', frame: served.frame }
+    const version = whole ? config.version : ''
+    this.#served = { ...loan, version, frame: served.frame, renamed: renameLent(loan) }
     await this.setTasks(plan(this.rename(config.plan)))
     const answers = await this.#tell(loan.commands)
     // HAProxy does not know a map that no rule uses.
@@ -148,7 +149,8 @@ export class CurrentWorker {
   /** Returns whether the worker must be replaced to serve this configuration. */
   async needsReload(config: RouterConfig): Promise<boolean> {
     const state = await this.#findState()
-    if (state?.version === config.version) this.#served ??= { ...config, lent: new Map() }
+    if (state?.version === config.version)
+      this.#served ??= { ...config, lent: new Map(), renamed: config.plan }
     const version = this.#served?.version ?? ''
     return (
       state === undefined || this.#isOutdated || needsReload({ ...state, version }, config.version)

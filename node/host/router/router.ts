@@ -13,7 +13,7 @@ import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
-import { admitTasks } from '../../../engine/router/new-guards.ts'
+import { listWaiting, WAITS } from '../../../engine/router/new-guards.ts'
 import {
   getReloadPauseMs,
   listSurplus,
@@ -228,10 +228,12 @@ export class Router {
     const [input, worker] = [this.#findInput(), this.#worker]
     if (input === undefined) return
     const config = this.#plans.plan(input.table)
-    await worker?.setTasks(this.#planServers(worker.rename(config.plan), input))
+    // This also tells a worker that has just started, or that the previous daemon has left, what it serves.
+    const isCurrent = (await worker?.needsReload(this.#written ?? config)) === false
+    await worker?.setTasks(this.#planTasks(worker, worker.rename(config.plan), input))
     if (this.#written !== undefined) this.#write(this.#written)
     // A configuration that the previous daemon has left running needs no check.
-    else if ((await worker?.needsReload(config)) === false) this.#write(config)
+    else if (isCurrent) this.#write(config)
   }
 
   async #pass(): Promise<void> {
@@ -325,7 +327,7 @@ export class Router {
     if (this.#worker?.isReloading) await this.#takeOver(await this.#master.awaitProcesses(), config)
     await this.#taskUpdates.request()
     const running = this.#worker
-    const planLatest = (of: RoutePlan) => this.#planServers(of, this.#findInput() ?? input)
+    const planLatest = (of: RoutePlan) => this.#planTasks(running, of, this.#findInput() ?? input)
     // Checking the files is slow, and must not delay the new route's certificate.
     if (await this.#alone(async () => running?.addRoutes(config, planLatest)))
       this.#reloadDueMs = Math.max(this.#reloadDueMs, performance.now() + RELOAD_PAUSE_MS)
@@ -413,20 +415,30 @@ export class Router {
   #write(config: RouterConfig): void {
     const input = this.#findInput()
     if (input === undefined) return
-    this.#files.write(formatFiles(config, this.#planServers(config.plan, input)))
+    const servers = this.#addWaiting(this.#planServers(config.plan, input), config.plan, input)
+    this.#files.write(formatFiles(config, servers))
     this.#written = config
   }
 
   #planServers(plan: RoutePlan, input: RouterInput): ServerPlan {
     const settings = { ...input.table.settings, ...this.#leaving(input) }
-    const served = this.#worker?.servedPlan
-    const key = [plan, input, settings.isLeaving, served]
+    const key = [plan, input, settings.isLeaving]
     if (this.#planned?.key.every((each, at) => each === key[at])) return this.#planned.servers
-    const plans = { served, wanted: this.#plans.plan(input.table).plan }
-    this.#tasks = groupTasks(admitTasks(plans, input.endpoints, this.#tasks.endpoints), this.#tasks)
+    this.#tasks = groupTasks(input.endpoints, this.#tasks)
     const servers = planServers(plan, { ...input.table, settings }, this.#tasks)
     this.#planned = { key, servers }
     return servers
+  }
+
+  #planTasks(worker: CurrentWorker | undefined, plan: RoutePlan, input: RouterInput): ServerPlan {
+    return this.#addWaiting(this.#planServers(plan, input), worker?.servedPlan, input)
+  }
+
+  /** Adds the requests that must wait in a worker with the `served` routes. */
+  #addWaiting(servers: ServerPlan, served: RoutePlan | undefined, input: RouterInput): ServerPlan {
+    const keys = listWaiting(served, this.#plans.plan(input.table).plan)
+    const waiting = keys.map((key) => [key, WAITS] as const)
+    return { ...servers, values: new Map([...servers.values, ...waiting]) }
   }
 
   #endOldWorker(pid: number): void {
