@@ -28,7 +28,7 @@ import {
 import type { View } from '../store/view.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
-import { isCrowded, mustWait } from './turns.ts'
+import { findTakenPlace, isCrowded, mustWait } from './turns.ts'
 
 /** What hinders a move may be any object, so the volume is checked again after this time. */
 const RECHECK_MS = 2 * SECOND_MS
@@ -54,7 +54,8 @@ export const moveIfDue: Step = (round, volume) => {
   let obstacle: string | undefined
   for (const node of targets) {
     const plan = planMove(view, group, node)
-    if (typeof plan === 'string') obstacle ??= plan
+    const taken = typeof plan === 'string' ? plan : findTakenPlace(view, plan.volumes, node)
+    if (typeof plan === 'string' || taken !== undefined) obstacle ??= taken
     else if (mustWait(view, plan.volumes, node)) return { nextMs: now + RECHECK_MS }
     else return { volumes: beginMove(round, plan, cause) }
   }

@@ -88,6 +88,29 @@ test('switches bring no more tasks to a node than fit there', () => {
 })
 
 test.each([
+  [13, 12, ''],
+  [5, 4, 'the tasks do not fit on n2 beside those of volume dump, which waits to move there'],
+])('a move that waits for a job keeps only its room of %i GiB', (gib, moved, why) => {
+  const task = { resources: { reservations: { memoryBytes: GIB } } }
+  const swarm = new Swarm({ task })
+  swarm.setMemory('n1', 13)
+  swarm.setAvailability('n2', 'pause')
+  swarm.create('dump', { mode: 'job', mounts: ['dump'], task })
+  swarm.setAvailability('n2', 'active')
+  swarm.setMemory('n2', gib)
+  swarm.move('n2', 'dump')
+
+  swarm.update('db', { mounts: ['data-{{.Task.Slot}}'], replicas: 12, task, on: 'n2' })
+  swarm.pass(20_000)
+
+  const staying = [...swarm.view.volumes.by('home', 'n1')].filter(({ name }) => name !== 'dump')
+  expect(swarm.volume('dump').hindrance).toBe('the job dump must end first')
+  expect(staying.map(({ hindrance }) => hindrance)).toEqual(
+    Array(12 - moved).fill(`it cannot move, because ${why}`),
+  )
+})
+
+test.each([
   ['small volumes', [100, 100], MIB, 6],
   ['volumes of 300 MiB', [100, 100], 300 * MIB, 3],
   ['large volumes', [100, 100], GIB, 1],

@@ -1,12 +1,14 @@
 /**
  * Says whether a move that nobody has asked for must wait for those that are under way. A node takes
  * part in one copy at a time, which spares its disk and counts its room once. Switches of sides and
- * the first mirrors of small volumes are the exceptions. `moves.ts` begins the moves.
+ * the first mirrors of small volumes are the exceptions. A move that has its first copy, and may not
+ * stop its tasks, gives up its turn. `moves.ts` begins the moves.
  */
 import { MIB } from '../../lib/amount.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getSizeBytes, wantsMirror } from '../../rules/volume-settings.ts'
+import { nameOfNode } from '../model/node.ts'
 import { switchesSides } from '../model/volumes/mirror-link.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 import { findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
@@ -24,16 +26,38 @@ export function isCrowded(view: View, nodeIds: readonly string[]): boolean {
 /** Returns whether the volumes can move to the target only after other operations have ended. */
 export function mustWait(view: View, volumes: readonly SwarmVolume[], target: Node): boolean {
   if (volumes.every((each) => switchesSides(each, target.id))) {
-    // The tasks that are on their way hold nothing on the target yet.
-    const arriving = listBusy(view).filter(
-      ({ nodeId, operation }) => operation?.nodeId === target.id && nodeId !== target.id,
-    )
+    const arriving = listArriving(view, target)
     return (
       arriving.length > 0 && findUnfitness(view, [...volumes, ...arriving], target) !== undefined
     )
   }
   const moving = listMoving(view, [target.id, ...volumes.map(({ nodeId }) => nodeId)])
   return moving.length > 0 && !canConvertTogether(view, [...volumes, ...moving], target)
+}
+
+/** Returns why the target has no place for the volumes, if a move that has given up its turn needs it. */
+export function findTakenPlace(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  target: Node,
+): string | undefined {
+  const stalled = listArriving(view, target).filter(isStalled)
+  const [first] = stalled
+  if (first === undefined || volumes.every(({ nodeId }) => nodeId === target.id)) return undefined
+  if (findUnfitness(view, [...volumes, ...stalled], target) === undefined) return undefined
+  return `the tasks do not fit on ${nameOfNode(target)} beside those of volume ${first.name}, which waits to move there`
+}
+
+/** The tasks of these volumes hold nothing on the target yet. */
+function listArriving(view: View, target: Node): readonly SwarmVolume[] {
+  return listBusy(view).filter(
+    ({ nodeId, operation }) => operation?.nodeId === target.id && nodeId !== target.id,
+  )
+}
+
+/** A job or a disruption budget can hold a move up for days. */
+function isStalled({ operation, hindrance }: SwarmVolume): boolean {
+  return operation?.phase === 'preparing' && operation.isStepDone && hindrance !== ''
 }
 
 function canConvertTogether(view: View, volumes: readonly SwarmVolume[], home: Node): boolean {
@@ -58,11 +82,11 @@ function canConvertTogether(view: View, volumes: readonly SwarmVolume[], home: N
 }
 
 function listMoving(view: View, nodeIds: readonly string[]): readonly SwarmVolume[] {
-  return listBusy(view).filter(
-    ({ nodeId, operation }) =>
-      operation?.kind === 'move' &&
-      (nodeIds.includes(nodeId) || nodeIds.includes(operation.nodeId)),
-  )
+  return listBusy(view).filter((volume) => {
+    const { nodeId, operation } = volume
+    if (operation?.kind !== 'move' || isStalled(volume)) return false
+    return nodeIds.includes(nodeId) || nodeIds.includes(operation.nodeId)
+  })
 }
 
 function listBusy(view: View): readonly SwarmVolume[] {
