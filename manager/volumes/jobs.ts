@@ -335,6 +335,7 @@ function takeOperationReport(
     operation: {
       ...operation,
       rounds,
+      phaseMs: isRound ? now : operation.phaseMs,
       isStepDone: !isRound || rounds >= ROUNDS_MAX || now - job.startedMs <= SHORT_ROUND_MS,
       snapshot: copied || report.snapshot || operation.snapshot,
       bytes: operation.bytes + report.bytes,

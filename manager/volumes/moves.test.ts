@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { OperationPhase } from '../../proto/gen/volumes.ts'
-import { VolumeSwarm, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
+import { backupTo, VolumeSwarm, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 
 const PHASES: readonly OperationPhase[] = ['preparing', 'stopping', 'finishing']
 
@@ -134,6 +134,44 @@ describe('a move', () => {
 
     expect(waiting).toEqual([['n1'], 'the job dump must end first'])
     expect([swarm.where('db'), swarm.tasks('dump').length]).toEqual([['n2'], 1])
+  })
+
+  test('that waits for a job makes way for the replacement of a lost standby', () => {
+    const swarm = withDatabase({ settings: { standbys: 1 } })
+    swarm.pass(MINUTE_MS)
+    swarm.create('dump', { mode: 'job' })
+    const lost = defined(swarm.volume().standbys[0], 'the standby').nodeId
+    const other = lost === 'n2' ? 'n3' : 'n2'
+    swarm.move(other)
+
+    swarm.turn(lost, 'down')
+    swarm.removeNode(lost)
+    swarm.pass(2 * MINUTE_MS)
+
+    expect(swarm.volume().standbys.map(({ nodeId }) => nodeId)).toEqual([other])
+    expect(swarm.volume().outcomes.at(-1)?.error).toContain('the job dump must end first')
+  })
+
+  test('that a disruption budget holds up lets the backups go on, and ends once it may', () => {
+    const swarm = withDatabase({
+      mounts: ['data-{{.Task.Slot}}'],
+      replicas: 2,
+      settings: { snapshots: true, backup: backupTo({ everyMs: 15 * MINUTE_MS }) },
+      spec: { disruptionBudget: { maxUnavailable: 1 } },
+    })
+    swarm.pass(MINUTE_MS)
+    const [home = '', away = ''] = ['data-1', 'data-2'].map((name) => swarm.volume(name).nodeId)
+    const countBackups = () => swarm.answered.filter(({ kind }) => kind === 'backup').length
+    swarm.turn(away, 'down')
+    swarm.setAvailability(home, 'drain')
+    const before = countBackups()
+
+    swarm.pass(40 * MINUTE_MS)
+
+    expect([countBackups() - before > 1, swarm.volume('data-1').nodeId]).toEqual([true, home])
+    swarm.turn(away, 'ready')
+    swarm.pass(5 * MINUTE_MS)
+    expect(swarm.volume('data-1').nodeId).not.toBe(home)
   })
 
   test('waits for the task of a removed service', () => {

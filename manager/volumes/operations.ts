@@ -160,9 +160,35 @@ export const advanceOperation: Step = (round, { operation }) => {
       ),
     }
   if (members.some(awaitsRewind)) return {}
+  if (members.some(awaitsCatchUp))
+    return { hindrance: 'its mirror must catch up first', nextMs: round.now + MINUTE_MS }
   const hindrance = members.map((member) => findReasonToWait(round, member)).find(Boolean)
-  if (hindrance !== undefined) return { hindrance, nextMs: round.now + MINUTE_MS }
-  return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }
+  if (hindrance === undefined)
+    return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }
+  const readyMs = Math.max(...members.map((member) => member.operation.phaseMs))
+  const endMs = readyMs + Math.min(...members.map((member) => getPatienceMs(round.view, member)))
+  if (round.now < endMs) return { hindrance, nextMs: Math.min(endMs, round.now + MINUTE_MS) }
+  const late = newError(`it could not stop the tasks in time, because ${hindrance}`)
+  return { volumes: members.map((member) => fail(round, member, late)) }
+}
+
+function awaitsCatchUp(member: Member): boolean {
+  const { kind, usesMirror } = member.operation
+  return KINDS[kind].makes !== 'other-data' && usesMirror && !hasCompleteMirror(member)
+}
+
+/**
+ * Returns how long an operation may wait until it can stop the tasks. Meanwhile, the volume is not
+ * backed up, does not grow, and gets no new second copy. The pause before a retry makes room for that.
+ */
+function getPatienceMs(view: View, member: Member): number {
+  const { operation, settings, standbys, hasSnapshots, hasBlockFile } = member
+  const lacksCopy = wantsMirror(settings)
+    ? hasBlockFile && !hasCompleteMirror(member)
+    : hasSnapshots &&
+      standbys.filter(({ nodeId }) => isNodeUp(view, nodeId)).length < (settings?.standbys ?? 0)
+  if (lacksCopy) return MINUTE_MS
+  return operation.kind === 'move' && operation.cause !== 'request' ? 10 * MINUTE_MS : Infinity
 }
 
 /** Ends an automatic operation in favour of another one. A backup does not count as failed. */
@@ -217,8 +243,6 @@ function findError(view: View, member: Member): string | undefined {
 function findReasonToWait(round: Round, member: Member): string | undefined {
   const { view, now } = round
   if (KINDS[member.operation.kind].makes === 'other-data') return undefined
-  if (member.operation.usesMirror && !hasCompleteMirror(member))
-    return 'its mirror must catch up first'
   // The shutdown stops the tasks anyway.
   if (isShuttingDown(view, member.nodeId)) return undefined
   for (const task of listVolumeTasks(view, member)) {

@@ -55,7 +55,7 @@ function listArriving(view: View, target: Node): readonly SwarmVolume[] {
   )
 }
 
-/** A job or a disruption budget can hold a move up for days. */
+/** A job or a disruption budget can hold a move up for long. */
 function isStalled({ operation, hindrance }: SwarmVolume): boolean {
   return operation?.phase === 'preparing' && operation.isStepDone && hindrance !== ''
 }
