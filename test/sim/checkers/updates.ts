@@ -105,7 +105,7 @@ function* checkStatus(view: View, before: Service, after: Service): Iterable<str
   }
   if (before.spec?.update?.failureAction !== 'rollback')
     yield `U4: the update of service ${id} was rolled back without a request`
-  const wanted = before.previousSpec && withClosedPorts(before.previousSpec, before, after)
+  const wanted = before.previousSpec && withClosedPorts(view, before.previousSpec, before, after)
   if (!isSpecKept(view, wanted, after.spec) || after.previousSpec !== undefined)
     yield `U4: service ${id} was rolled back, but not to the previous spec`
 }
@@ -135,7 +135,7 @@ function* checkRestored(view: View, before: Service, after: Service): Iterable<s
     )
     const restored = { ...after.spec, task: got }
     return [former.mode, spec?.mode].some((mode) =>
-      isSpecKept(view, withClosedPorts({ ...former, task, mode }, before, after), restored),
+      isSpecKept(view, withClosedPorts(view, { ...former, task, mode }, before, after), restored),
     )
   }
   if (!isRestored(previousSpec, false) && !history.some((entry) => isRestored(entry.spec, true)))
@@ -144,20 +144,24 @@ function* checkRestored(view: View, before: Service, after: Service): Iterable<s
 
 /**
  * If the failed spec lacks a port of the former one, the rollback may mix the ports of both. It must
- * then publish no number that was closed, unless a port in host mode has only changed its number.
+ * then publish no number that was closed. One in host mode is open while a task runs with it.
  */
-function withClosedPorts(former: ServiceSpec, before: Service, after: Service): ServiceSpec {
+function withClosedPorts(
+  view: View,
+  former: ServiceSpec,
+  before: Service,
+  after: Service,
+): ServiceSpec {
   const [old = [], failed = [], given = []] = [former, before.spec, after.spec].map(
     (spec) => spec?.endpoint?.ports ?? [],
   )
   const isIn = (ports: typeof old, port: (typeof old)[number]): boolean =>
     ports.some((each) => isEqual(each, port))
-  const wasOpen = ({ publishedPort, targetPort }: (typeof old)[number]): boolean =>
-    failed.some(
-      (each) =>
-        each.publishedPort === publishedPort ||
-        (each.publishMode === 'host' && each.targetPort === targetPort),
-    )
+  const held = [...view.tasks.by('service', before.id)]
+    .filter((task) => !hasEnded(task))
+    .flatMap(({ endpoint }) => endpoint?.ports.filter((port) => port.publishMode === 'host') ?? [])
+  const wasOpen = ({ publishedPort }: (typeof old)[number]): boolean =>
+    [...failed, ...held].some((each) => each.publishedPort === publishedPort)
   if (old.every((port) => isIn(failed, port))) return former
   const isRight =
     given.every((port) => isIn(failed, port) || (isIn(old, port) && wasOpen(port))) &&
@@ -219,8 +223,13 @@ function* checkTarget(step: Step, before: Service, after: Service): Iterable<str
           (stateOf(task) !== 'complete' || task.desiredClusterMs < task.endedClusterMs) &&
           !own.some((each) => each.replaces === task.id && each.specVersion <= before.specVersion),
       )
+    // One entry can report a crash, delete the task for the history's limit, and roll back.
+    const hasVanished = own.some(
+      (task) => isWanted(task) && task.nodeId !== '' && !step.after.tasks.get(task.id),
+    )
     if (
       !isCutShort &&
+      !hasVanished &&
       tasks.every((task) => !isWanted(task) || task.specVersion >= before.specVersion) &&
       !has(['failed', 'rejected'], tasks)
     )
