@@ -179,11 +179,11 @@ function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
       ...choose('req.ssl_sni', MAPS.sni, [
         ...waiting,
         ...formatLookup(plan, { into: 'txn.stream', map: MAPS.tcp }),
-        `set-var(txn.route) str(await-reload) if ${STREAM_LACKS_GUARD}`,
+        `set-var(txn.route) str(hold-for-guard) if ${STREAM_LACKS_GUARD}`,
       ]),
       `default_backend ${TO_WEB}`,
     ]),
-    formatSection('backend await-reload from tcp', [
+    formatSection('backend hold-for-guard from tcp', [
       `tcp-request inspect-delay ${UPDATE_HOLD_MS + HOLD_MS}ms`,
       ...['set-log-level silent', ...formatGuardHolds(STREAM_LACKS_GUARD, 'reject')].map(
         (action) => `tcp-request content ${action}`,

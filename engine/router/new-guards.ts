@@ -27,7 +27,7 @@ export function formatWaits(backend: string, path: string): string {
 
 /** Returns the actions that hold a request until the reload, and `refuse` it if none comes. */
 export function formatGuardHolds(waits: string, refuse: string): readonly string[] {
-  const holds = Array.from({ length: UPDATE_HOLD_MS / HOLD_MS }, () => 'lua.await-reload')
+  const holds = Array.from({ length: UPDATE_HOLD_MS / HOLD_MS }, () => 'lua.hold-for-guard')
   return [...holds, refuse].map((action) => `${action} if ${waits} !{ stopping }`)
 }
 

@@ -1,7 +1,7 @@
 /**
  * The Lua script for the things that HAProxy's rules cannot do. Ordinary requests never run it.
  * - `hold` delays a request until its route has a task again, or a newer worker takes over.
- * - `await-reload` delays a request for a guard that the worker lacks (`new-guards.ts`).
+ * - `hold-for-guard` delays a request for a guard that the worker lacks (`new-guards.ts`).
  * - `certificate` delays a handshake until its name is settled (`on-demand.ts`).
  * - `uncompressed` keeps the compressor away from a streamed response (`backend.ts`).
  * - `limit` ends a request whose body grows past the limit, if no header has announced its length.
@@ -27,7 +27,7 @@ core.register_action('hold', { 'http-req', 'tcp-req' }, function(txn)
   end
 end)
 
-core.register_action('await-reload', { 'http-req', 'tcp-req' }, function(txn)
+core.register_action('hold-for-guard', { 'http-req', 'tcp-req' }, function(txn)
   for _ = 1, ${HOLD_MS / PAUSE_MS} do
     core.msleep(${PAUSE_MS})
     if txn.sf:stopping() == '1' then return end
