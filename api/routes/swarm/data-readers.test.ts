@@ -47,6 +47,23 @@ test.each([
   },
 )
 
+test.each([
+  [[], 403],
+  [['data-from=shop'], 201],
+])('a token with the grants %j gets %i for the secret of a copy', async (Grants, status) => {
+  const world = await start()
+  const ci = await world.asNew({ ...CI, Grants })
+  const secret = { ...inStack('shop-pr-1', 'password'), Data: btoa('of the database') }
+  const { ID: SecretID } = JSON.parse((await world.admin('POST /secrets/create', secret)).text)
+  await preview(world)
+  const File = { Name: 'password', UID: '0', GID: '0', Mode: 0o444 }
+  const Secrets = [{ SecretID, SecretName: secret.Name, File }]
+
+  const reply = await ci('POST /services/create', specOf('shop-pr-2', 'tool', { Secrets }))
+
+  expect(reply.status).toBe(status)
+})
+
 test('the refusal does not name a service that the sender may not see', async () => {
   const world = await start()
   const ci = await world.asNew(CI)

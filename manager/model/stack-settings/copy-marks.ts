@@ -205,12 +205,18 @@ class Copies {
     return [...(data?.copies.length === 0 ? [data] : []), ...this.#toMarks(this.listNames(stack))]
   }
 
-  /** A task reaches the copies that it mounts, and those of the stacks whose networks it joins. */
+  /**
+   * A task reaches the copies that it mounts, and those of the stacks whose networks or secrets it
+   * uses. A copied database still has production's password.
+   */
   ofTask(task: TaskSpec | undefined): readonly Mark[] {
-    const ofNetworks = (task?.networks ?? []).flatMap(({ target }) =>
-      this.ofStack(this.#view.networks.get(target)?.spec?.annotations?.labels.get(STACK_LABEL)),
-    )
-    return [...this.#toMarks(this.#listMounted(task)), ...ofNetworks]
+    const used = [
+      ...(task?.networks ?? []).map(({ target }) => this.#view.networks.get(target)),
+      ...(task?.container?.secrets ?? []).map(({ id }) => this.#view.secrets.get(id)),
+    ]
+    const stacks = new Set(used.map((each) => each?.spec?.annotations?.labels.get(STACK_LABEL)))
+    const ofStacks = [...stacks].flatMap((stack) => this.ofStack(stack))
+    return [...this.#toMarks(this.#listMounted(task)), ...ofStacks]
   }
 
   ofSpec({ spec }: Pick<Service, 'spec'>): readonly Mark[] {
