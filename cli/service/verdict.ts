@@ -107,6 +107,8 @@ export async function awaitVerdict(
   if (last === 'interrupted') throw newUnverified(changed)
   if (last?.State === 'failed') throw await explain(wait, last, seen)
   if (last?.State === 'replaced' && seen === undefined) throw newUnverified(changed, REPLACED)
+  for (const note of last?.State === 'passed' ? last.Notes : [])
+    world.warn(`warning: ${escapeLine(note)}`)
   const isOpen = last?.State === 'open'
   if (seen === undefined && !isOpen) return
   // The tasks may have recovered. A service that the request has not changed may still be down.

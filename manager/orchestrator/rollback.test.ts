@@ -389,7 +389,9 @@ describe.each([
 
     expect(story.status()).toMatchObject({
       state: 'rollback-started',
-      message: expect.stringContaining('published port 9000:80 of web stays closed'),
+      message: expect.stringContaining(
+        'published port 9000:80 of web may not reopen automatically',
+      ),
     })
     expect(story.world.getService('web').spec?.endpoint?.ports).toEqual([])
   })

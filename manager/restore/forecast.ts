@@ -17,6 +17,7 @@ import { ImageHolders } from '../model/images/holders.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
 import { matchesPlatform, nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
+import { listRoutes } from '../model/routes/routes.ts'
 import { expectsLiveBackup } from '../model/volumes/backup-series.ts'
 import { findNodeVolume, listTaskVolumes, mounterOf, nameOfNodeId } from '../model/volumes/homes.ts'
 import { findMissingTool, listRestoreTools } from '../model/volumes/targets.ts'
@@ -275,6 +276,8 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
     view.destinations.size > 0 && PAUSES.notifications,
     view.tokens.size > 0 &&
       "tokens are paused after the restore, because some may have been removed since the backup: confirm them with 'tsswarm token resume NAME' or 'tsswarm token resume --all'",
+    services.some(({ spec }) => spec?.endpoint?.ports[0] ?? listRoutes(view, spec)[0]) &&
+      'routes and ports open as they were at the backup: add again each guard that came later, and close what you had closed since',
     view.branches.size > 0 &&
       "stacks follow no branch after the restore, until you run 'tsswarm stack follow resume STACK'",
     about(

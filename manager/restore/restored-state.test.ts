@@ -258,6 +258,16 @@ test('notifications are paused, and the forecast says so', () => {
   expect([...swarm.view.destinations.list()]).toMatchObject([{ isPaused: true }])
 })
 
+test('the forecast says that later guards end, if the swarm has something to guard', () => {
+  const ports = [{ targetPort: 80, publishedPort: 8080 }]
+
+  const warnings = [{}, { spec: { endpoint: { ports } } }].map((wanted) =>
+    restore(withDatabase(wanted)).warnings.join(),
+  )
+
+  expect(warnings.map((text) => text.includes('add again each guard'))).toEqual([false, true])
+})
+
 test('messages name the restore until the backups are resumed', () => {
   const swarm = new VolumeSwarm()
   restore(swarm)

@@ -9,6 +9,7 @@ import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { Verification } from '../../proto/gen/verification.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
+import { hasReason } from '../../rules/reasons/codes.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { limitText } from '../model/following/state.ts'
 import { wasUndone } from '../model/history/deployment-progress.ts'
@@ -30,6 +31,9 @@ import {
   removesStack,
   type Subject,
 } from '../model/history/verification.ts'
+import { nameOfNode } from '../model/node.ts'
+import { keepServiceGuards, keepStackGuards } from '../model/routes/kept-guards.ts'
+import { formatNames } from '../model/routes/status.ts'
 import { endRevisions, listRevisions, listStackServices } from '../model/stacks.ts'
 import { keepsFailure } from '../model/update-status.ts'
 import { listMounted } from '../model/volumes/homes.ts'
@@ -38,6 +42,7 @@ import { type Change, changedId, mergeChanges } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle } from '../store/handler.ts'
 import type { Reconcile, Round } from '../store/round.ts'
+import type { View } from '../store/view.ts'
 import { end, isBeingRestored, openForService, toChange } from './requests.ts'
 
 const NOTES_MAX = 20
@@ -106,7 +111,10 @@ function verify(round: Round, subject: Subject, verification: Verification): Key
       return verification.awaitsData && !awaitsData(round, subject)
         ? store({ ...verification, awaitsData: false, startedClusterMs: round.now })
         : { changes: [], nextMs: judgement.nextMs }
-    case 'passed':
+    case 'passed': {
+      const notes = [...verification.notes, ...listUnreached(round.view, subject, verification)]
+      return store({ ...end(round, verification, 'passed'), notes })
+    }
     case 'replaced':
       return store(end(round, verification, judgement.kind))
     case 'failed': {
@@ -123,6 +131,36 @@ function verify(round: Round, subject: Subject, verification: Verification): Key
     default:
       return judgement satisfies never
   }
+}
+
+/** A host goes on serving while its daemon is down or cut off, and learns of no new guard. */
+function listUnreached(
+  view: View,
+  subject: Subject,
+  { formerRevision }: Verification,
+): readonly string[] {
+  const away = [...view.nodes.list()].filter(
+    ({ status }) => status?.state !== 'ready' && !hasReason(status, 'shut-down'),
+  )
+  if (away.length === 0) return []
+  const { notes } = isStack(subject)
+    ? keepStackGuards(
+        view,
+        subject.name,
+        listRevisions(view, subject.name).find(({ revision }) => revision === formerRevision)
+          ?.services ?? [],
+      )
+    : keepServiceGuards(
+        view,
+        subject.spec,
+        subject.history.find(({ number }) => number === formerRevision)?.spec ??
+          subject.previousSpec,
+      )
+  if (notes.length === 0) return []
+  const names = formatNames(away.map(nameOfNode))
+  return [
+    `${names} could not be reached, and may still serve the earlier routes and ports without the new guards: start the daemon there, or switch the host off`,
+  ]
 }
 
 /** Returns the advice for a failure. That for the deployment of a stack comes with its rollback. */
@@ -239,7 +277,7 @@ function undoStack(
   const rollbackRevision = created.at(-1)
   if (rollbackRevision === undefined)
     return giveUp(undo.notes.at(-1) ?? 'a rollback would change nothing')
-  const notes = undo.notes.slice(0, NOTES_MAX)
+  const notes = [...undo.notes, ...undo.advice].slice(0, NOTES_MAX)
   const others = changes.filter((each) => changedId(each) !== stack.id)
   return { changes: [...others, store({ rollbackRevision, notes })] }
 }

@@ -14,7 +14,7 @@ export const VerificationJson = object(
     Reason,
     Obstacle: about(text, 'why the managers do not roll a failure back; empty if they do'),
     Tasks: about(list(object({ ID: text, Service: text })), 'their logs may explain the failure'),
-    Notes: about(texts, 'what the rollback has not undone'),
+    Notes: about(texts, 'what the rollback has not undone, or the nodes that lack a new guard'),
   },
   {
     RestoredRevision: about(integer, 'the revision to which the managers have rolled back'),

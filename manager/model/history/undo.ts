@@ -35,13 +35,15 @@ export type Undo = {
   /** The state in which to roll back. Its target revision has the specs to restore. */
   readonly view: View
   readonly notes: readonly string[]
+  /** The next steps, if the rollback takes place. */
+  readonly advice: readonly string[]
 }
 
 /** `culpritId` is the service that has failed, or ''. Only its data can keep it from going back. */
 export function planUndo(view: View, name: string, number: number, culpritId: string): Undo {
   const revisions = listRevisions(view, name)
   const target = revisions.find(({ revision }) => revision === number)
-  if (target === undefined) return { view, notes: [] }
+  if (target === undefined) return { view, notes: [], advice: [] }
   const services = listStackServices(view, name)
   const formerOf = (service: Service): ServiceSpec | undefined =>
     target.services.find((spec) => nameOfSpec(spec) === nameOfSpec(service.spec))
@@ -62,8 +64,9 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
   const hasChangedData =
     jobs.length > 0 || services.some((each) => hasWrittenAsNew(view, each, formerOf(each)))
+  const guarded = keepStackGuards(view, name, specs)
   const notes = [
-    ...limitNotes(keepStackGuards(view, name, specs).notes),
+    ...limitNotes(guarded.notes),
     ...rollBackPreview(view, readSettings(view, name), true).warnings,
     ...[...swaps].map(
       ([{ spec }, { text }]) => `service ${nameOfSpec(spec)} keeps its version, or else ${text}`,
@@ -75,7 +78,15 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
     ),
     ...(hasChangedData ? describeWayBack(view, name, number) : []),
   ]
-  return { view: after, notes }
+  return {
+    view: after,
+    notes,
+    advice: guarded.hasClosed ? [adviseReopening('stack', name, number)] : [],
+  }
+}
+
+function adviseReopening(kind: 'stack' | 'service', name: string, revision: number): string {
+  return `to reopen what is closed, run: tsswarm ${kind} rollback --revision ${revision} ${name}`
 }
 
 function describeWayBack(view: View, name: string, number: number): readonly string[] {
@@ -105,14 +116,18 @@ export function undoUpdate(
   service: Service,
   cause: string,
 ): Service | string {
-  const { spec: older, notes } = keepServiceGuards(view, service.spec, service.previousSpec)
+  const { spec, previousSpecVersion } = service
+  const { spec: older, notes, hasClosed } = keepServiceGuards(view, spec, service.previousSpec)
+  const advice = hasClosed
+    ? [adviseReopening('service', nameOfSpec(spec), previousSpecVersion)]
+    : []
   const obstacle = findRollbackBlocker(view, { ...service, previousSpec: older })
   if (obstacle !== undefined)
     return `the previous spec ${[obstacle, ...limitNotes(notes)].join('; ')}`
   const previousSpec = older && withKeptFence(view, service, older)
   const message = [`update rolled back ${cause}`, ...limitNotes(notes)].join('; ')
   const rolledBack = rollBack(
-    { ...withNotes(service, notes), previousSpec },
+    { ...withNotes(service, notes, advice), previousSpec },
     { now, wallMs, ...newMessage(message, ['rolled-back']) },
   )
   if (rolledBack === undefined) return 'there is no previous spec to roll back to'
@@ -120,10 +135,14 @@ export function undoUpdate(
 }
 
 /** Returns the service with a verdict that says what its rollback has kept. */
-export function withNotes(service: Service, kept: readonly string[]): Service {
+export function withNotes(
+  service: Service,
+  kept: readonly string[],
+  advice: readonly string[] = [],
+): Service {
   const { verification } = service
   if (verification === undefined || kept.length === 0) return service
-  const notes = [...limitNotes(kept), ...verification.notes]
+  const notes = [...limitNotes(kept), ...advice, ...verification.notes]
   return { ...service, verification: { ...verification, notes } }
 }
 

@@ -46,6 +46,7 @@ test.each([
   [own('shop.test:80', 'b.test:80'), own('shop.test:81'), ['shop.test:80 open']],
   [own('shop.test:80'), own('shop.test:81', 'b.test:81'), ['shop.test:80 open']],
   [own(`shop.test:80,${LOGIN}`), own('shop.test:80'), ['shop.test:80 shop_auth']],
+  [own(`beta.test:80,${LOGIN}`), own('shop.test:80'), []],
   [
     own('shop.test/admin:80', 'shop.test/x:80,strip'),
     own('shop.test/admin:80,allow=::1', 'shop.test/x:80'),
@@ -96,12 +97,65 @@ test.each([
   [[port(8080)], [port(8080, { interface: 'lo' })], [port(8080, { interface: 'lo' })]],
   [[port(8080)], [port(8080, { isPrivate: true })], [port(8080, { isPrivate: true })]],
   [[port(8080, IN_HOST)], [port(8081, IN_HOST)], [port(8081, IN_HOST)]],
+  [[port(8080, { interface: 'lo' })], [port(8081)], [port(8081, { interface: 'lo' })]],
+  [[port(8080)], [port(8081, { targetPort: 81 })], []],
+  [[port(8080)], [port(8081), port(9090, { targetPort: 90 })], [port(8081)]],
+  [
+    [port(8080)],
+    [port(8080, { interface: 'lo', targetPort: 81 })],
+    [port(8080, { interface: 'lo' })],
+  ],
 ])('the ports %j return after a failed update with %j as %j', (old, failed, ports) => {
   const shop = new CanaryWorld({ replicas: 1, spec: { update: UPDATE, endpoint: { ports: old } } })
 
   shop.update('crash', undefined, { spec: { update: UPDATE, endpoint: { ports: failed } } }).run(60)
 
   expect([shop.count(), shop.web.spec?.endpoint?.ports]).toEqual([{ old: 1 }, ports])
+})
+
+test.each([
+  [{}, ['shop.test:80 open']],
+  [{ interface: 'lo' }, []],
+])('a route takes the place of a closed port with the limit %j: %j', (limit, routes) => {
+  const shop = new CanaryWorld({
+    labels: { [ROUTE_LABEL]: undefined },
+    spec: { update: UPDATE, endpoint: { ports: [port(8080, limit)] } },
+  })
+  const spec = { update: UPDATE, endpoint: { ports: [] } }
+
+  shop.update('crash', undefined, { labels: own('shop.test:80'), spec }).run(60)
+
+  expect([shop.count(), describeRoutes(shop)]).toEqual([{ old: 4 }, routes])
+})
+
+test('a rollback names the port that it leaves closed, its heir, and the way back', () => {
+  const withPort = (number: number) => ({ update: UPDATE, endpoint: { ports: [port(number)] } })
+  const shop = new CanaryWorld({ spec: withPort(8080) })
+
+  shop.update('crash', undefined, { spec: withPort(8081) }).run(60)
+
+  expect(shop.web.history.flatMap(({ verification }) => verification?.notes ?? [])).toEqual([
+    'published port 8080:80 of shop_web may not reopen automatically',
+    'shop_web keeps the new published port 8081:80',
+    'to reopen what is closed, run: tsswarm service rollback --revision 1 shop_web',
+  ])
+})
+
+test.each([
+  ['shop.test:80,allow=::1', 1],
+  ['shop.test:80,compress', 0],
+])('the verdict on the route %s has %i notes about a node that is down', (route, count) => {
+  const shop = new CanaryWorld({ labels: own('shop.test:80') }).run(60)
+  const node = shop.world.getNode('n3')
+  const status = node.status && { ...node.status, state: 'down' as const }
+  shop.world.write([{ kind: 'update', table: 'nodes', object: { ...node, status } }])
+
+  shop.update('new', undefined, { labels: own(route) }).run(120)
+
+  expect(shop.web.verification).toMatchObject({
+    state: 'passed',
+    notes: Array(count).fill(expect.stringMatching(/^n3 .* may still serve the earlier routes/)),
+  })
 })
 
 const inHost = (number: number) => ({

@@ -11,10 +11,16 @@ import { isEqual } from '../../../lib/equal.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { PortConfig } from '../../../proto/gen/types.ts'
+import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
 import { PUBLIC_PORTS_LABEL } from '../../../rules/docker/public-ports.ts'
-import { EntranceMap, listEntrances, OTHER } from '../../../rules/routes/entrances.ts'
+import {
+  EntranceMap,
+  isWithinLimit,
+  listEntrances,
+  nameOfPort,
+  OTHER,
+} from '../../../rules/routes/entrances.ts'
 import { hasGuard } from '../../../rules/routes/guards.ts'
 import {
   type RouteTexts,
@@ -35,12 +41,14 @@ import { toSite } from './sites.ts'
 
 type Specs = readonly ServiceSpec[]
 export type Kept = { readonly specs: Specs; readonly notes: readonly string[] }
+/** `hasClosed` says whether a route or port of the older specs is left out. */
+type Closed = Kept & { readonly hasClosed: boolean }
 
 /** A route that gets a guard can uncover another opening, but seldom more than once. */
 const ROUNDS_MAX = 4
 
 /** Returns the `older` specs so that they open nothing beyond the `present` ones, and what is kept. */
-export function keepGuards(view: View, present: Specs, older: Specs): Kept {
+export function keepGuards(view: View, present: Specs, older: Specs): Closed {
   const closed = keepClosed(view, present, older)
   const { specs, notes } = addGuards(view, present, closed.specs, () => true)
   // Some options exclude a guard, and some services have too many routes to compare.
@@ -53,7 +61,8 @@ export function keepGuards(view: View, present: Specs, older: Specs): Kept {
     open.has(nameOfSpec(spec)) ? withEntrancesOf(view, findNamesake(present, spec), spec) : spec,
   )
   const ofUnchanged = [...open].map((name) => `service ${name} keeps its routes and ports`)
-  return { specs: unchanged, notes: [...closed.notes, ...notes, ...ofUnchanged] }
+  const hasClosed = closed.notes.length > 0
+  return { specs: unchanged, notes: [...closed.notes, ...notes, ...ofUnchanged], hasClosed }
 }
 
 /** Does the same for one service. */
@@ -61,13 +70,13 @@ export function keepServiceGuards(
   view: View,
   present: ServiceSpec | undefined,
   older: ServiceSpec | undefined,
-): { readonly spec: ServiceSpec | undefined; readonly notes: readonly string[] } {
-  const { specs, notes } = keepGuards(view, present ? [present] : [], older ? [older] : [])
-  return { spec: specs[0], notes }
+): Omit<Closed, 'specs'> & { readonly spec: ServiceSpec | undefined } {
+  const { specs, ...rest } = keepGuards(view, present ? [present] : [], older ? [older] : [])
+  return { spec: specs[0], ...rest }
 }
 
 /** Does the same for the services of a stack. */
-export function keepStackGuards(view: View, stack: string, older: Specs): Kept {
+export function keepStackGuards(view: View, stack: string, older: Specs): Closed {
   const present = listStackServices(view, stack).flatMap(({ spec }) => spec ?? [])
   return keepGuards(view, present, older)
 }
@@ -102,8 +111,8 @@ export function inheritGuards(
 }
 
 /**
- * Leaves out the routes and ports that have closed. The service then keeps its new ones, which may
- * have taken their place.
+ * Leaves out the routes and ports that have closed. The service then keeps those new ones that may
+ * have taken their place, unless they would show the older program to more clients than it had.
  */
 function keepClosed(view: View, present: Specs, older: Specs): Kept {
   const { middlewares } = getRoutingSpec(view)
@@ -121,11 +130,15 @@ function keepClosed(view: View, present: Specs, older: Specs): Kept {
     if (readRoutes(spec, middlewares).error !== '') return spec
     const next = findNamesake(present, spec)
     const others = older.filter((each) => each !== spec)
-    const [routes, ports] = [listRoutes(view, spec), keepPortsClosed(view, present, older, spec)]
+    const routes = listRoutes(view, spec)
     const closed = routes.filter((route) => route.redirect === undefined && !isServed(route))
+    const ports = keepPortsClosed(view, { present, older }, spec, closed)
     if (closed.length + ports.closed.length === 0) return spec
-    const names = [...closed.map((route) => `route ${getRouteKey(route)}`), ...ports.names]
-    notes.push(...names.map((name) => `${name} stays closed`))
+    notes.push(
+      ...closed.map((route) => `route ${getRouteKey(route)} stays closed`),
+      // In host mode, the tasks that the change has not reached still have the port.
+      ...ports.names.map((name) => `${name} may not reopen automatically`),
+    )
     // An older redirect could lead to a closed route, or in a circle.
     const gone = new Set(
       routes.filter((route) => closed.includes(route) || route.redirect).map(getRouteKey),
@@ -134,16 +147,41 @@ function keepClosed(view: View, present: Specs, older: Specs): Kept {
     const taken = new Set(others.flatMap((each) => listRoutes(view, each)).map(getRouteKey))
     const nextTexts = readTexts(view, next)
     // The older image may expose no port.
-    const port = closed[0]?.port ?? ports.closed[0]?.targetPort ?? 0
-    for (const route of isOnHostNetwork(spec) ? [] : listRoutes(view, next)) {
+    const wasPublic = ports.closed.find((each) => isWithinLimit(emptyPortConfig, each))
+    const port = closed[0]?.port ?? wasPublic?.targetPort
+    for (const route of isOnHostNetwork(spec) || port === undefined ? [] : listRoutes(view, next)) {
       const key = getRouteKey(route)
       const text = nextTexts.get(key) ?? ''
       if (!texts.has(key) && !taken.has(key))
-        texts.set(key, route.port === 0 && !route.redirect ? withPort(text, port) : text)
+        texts.set(key, route.port === 0 && !route.redirect ? withPort(text, port ?? 0) : text)
     }
-    return withPorts(withTexts(view, spec, texts), next, ports.open)
+    const kept = withoutBypasses(
+      view,
+      spec,
+      withPorts(withTexts(view, spec, texts), next, ports.open),
+    )
+    const had = new Set(listEntrances(toSite(view, spec)).map(({ name }) => name))
+    for (const { name } of listEntrances(toSite(view, kept)))
+      if (!had.has(name)) notes.push(`${nameOfSpec(spec)} keeps the new ${name}`)
+    return kept
   })
   return { specs, notes }
+}
+
+/** Returns `kept` without the new routes and ports that lead around a guard of the `older` spec. */
+function withoutBypasses(view: View, older: ServiceSpec, kept: ServiceSpec): ServiceSpec {
+  const had = new Set(listEntrances(toSite(view, older)).map(({ name }) => name))
+  const wider = compare(view, [older], [kept]).flatMap((each) =>
+    each.kind === 'wider' && !had.has(each.is.name) ? each.is : [],
+  )
+  if (wider.length === 0) return kept
+  const names = new Set(wider.map(({ name }) => name))
+  const keys = new Set(wider.map(({ route }) => getRouteKey(route)))
+  // A redirect could lead to such a route.
+  for (const route of listRoutes(view, kept)) if (route.redirect) keys.add(getRouteKey(route))
+  const texts = new Map([...readTexts(view, kept)].filter(([key]) => !keys.has(key)))
+  const ports = (kept.endpoint?.ports ?? []).filter((port) => !names.has(nameOfPort(port)))
+  return withPorts(withTexts(view, kept, texts), undefined, ports)
 }
 
 /** Gives the routes that `mayChange` chooses the guards that they would lift or bypass. */

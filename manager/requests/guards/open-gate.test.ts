@@ -211,7 +211,7 @@ test('the refusal names the way on without the grant', async () => {
 
   const { text } = await deploy(await world.asNew(TOKEN), routed(['s.test/admin:80']))
 
-  expect(text).toMatch(/--grant open.*keep the guard in the file/)
+  expect(text).toMatch(/--grant open.*keep the guard/)
 })
 
 test('a change by hand names the routes and ports that an unguarded service gets', async () => {

@@ -26,7 +26,7 @@ type Body = WriteRequest['body']
 const TABLES: readonly Change['table'][] = ['services', 'stackSettings']
 const BY_PERSON = 'a person must do this with "tsswarm stack"'
 const KEEP =
-  'keep the guard in the file. A failed deployment leaves its new guards in place, and "tsswarm stack export" shows them'
+  'keep the guard. A failed deployment leaves its new guards in place, and "tsswarm stack export" shows them'
 
 /** Returns a warning for each thing that these changes open. Throws if the sender may not open it. */
 export function passOpenGate(
