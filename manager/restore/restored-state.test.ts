@@ -6,6 +6,7 @@ import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import { emptyNodeCopy, type Node, type NodeCopy } from '../../proto/gen/objects.ts'
 import { emptyRouting, emptyRoutingSpec } from '../../proto/gen/routes.ts'
 import { emptyServiceDependency, type VolumeSettings } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { emptyVolumeRestore } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { cluster, node, type Part } from '../../test/build.ts'
@@ -259,7 +260,9 @@ test('notifications are paused, and the forecast says so', () => {
 })
 
 test('the forecast says that later guards end, if the swarm has something to guard', () => {
-  const ports = [{ targetPort: 80, publishedPort: 8080 }]
+  const ports = [
+    { ...emptyPortConfig, targetPort: 80, publishedPort: 8080, publishMode: 'host' as const },
+  ]
 
   const warnings = [{}, { spec: { endpoint: { ports } } }].map((wanted) =>
     restore(withDatabase(wanted)).warnings.join(),
