@@ -173,7 +173,7 @@ function has(steps: ReadonlySet<Step>, order: CheckpointOrder, nodeId: string): 
   return steps.has(step) || steps.has(`${step} on ${nodeId}`)
 }
 
-function toRequest(action: CheckpointChange['action'], volume = ''): WriteRequest['body'] {
+export function toRequest(action: CheckpointChange['action'], volume = ''): WriteRequest['body'] {
   const checkpointChange = { stack: volume ? '' : 'shop', volume, action }
   return { kind: 'checkpointChange', checkpointChange }
 }

@@ -8,7 +8,7 @@ import { emptyCaller } from '../../proto/gen/control.ts'
 import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeOrder } from '../../proto/gen/volumes.ts'
 import { node } from '../../test/build.ts'
-import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
+import { CheckpointSwarm, type Services, toRequest } from '../../test/checkpoint-swarm.ts'
 import type { Wanted } from '../../test/volume-swarm.ts'
 import { getOutlook } from '../model/volumes/outlook.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
@@ -227,6 +227,25 @@ describe('a rewind that has not begun to write', () => {
     swarm.mend(MINUTE_MS)
 
     expect([swarm.running('shop_migrate').length, swarm.running('shop_db').length]).toEqual([0, 1])
+  })
+
+  test('leaves a waiting deployment its point if it is cancelled before it has made its own', () => {
+    const swarm = newSwarm()
+    const { snapshot: backupId = '', succeededWallMs: wallMs = 0 } = swarm.volume().backups ?? {}
+    const sources = [{ volume: 'data', checkpointId: '', backupId, wallMs }]
+    swarm.slow.add('save')
+    swarm.take()
+    swarm.deploy('v3', SHOP)
+    const rewind = { sources, asOfWallMs: wallMs, expectedRevision: undefined, revision: 0 }
+    swarm.send(toRequest({ kind: 'rewind', rewind }, 'data'))
+    swarm.pass(SECOND_MS)
+    expect(swarm.state().wish?.cause).toBe('rewind')
+
+    cancel(swarm)
+    swarm.mend(MINUTE_MS)
+
+    const { deployedPointId } = swarm.state()
+    expect([swarm.data.get('data'), swarm.read(deployedPointId)]).toEqual(['v3', 'v2'])
   })
 
   test('keeps no later deployment waiting once it is cancelled', () => {

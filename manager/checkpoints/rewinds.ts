@@ -29,7 +29,7 @@ import type { View } from '../store/view.ts'
 import { CANCELLED, findQuietMs, STOP_LATE_MS } from '../volumes/operations.ts'
 import type { Moment } from '../volumes/step.ts'
 import { followRestore, isSteady, listSides, withRewind } from './rewind-steps.ts'
-import { withWish } from './rounds.ts'
+import { withoutRewindWish, withWish } from './rounds.ts'
 
 export type Advanced = { readonly volumes: Volumes; readonly changes?: readonly Change[] }
 type Volumes = readonly SwarmVolume[]
@@ -275,8 +275,9 @@ export function withOutcome(
 
 function withEnd(moment: Moment, volume: SwarmVolume, error: string): SwarmVolume {
   const { now, wallMs } = moment
-  const { rewind, wish } = stateOf(volume)
+  const { rewind } = stateOf(volume)
   if (rewind === undefined) return volume
+  const wish = withoutRewindWish(stateOf(volume).wish)
   const { phase, operationId } = rewind
   const hasBegun = phase === 'writing'
   const { operation, usage } = volume
@@ -290,7 +291,7 @@ function withEnd(moment: Moment, volume: SwarmVolume, error: string): SwarmVolum
     },
     {
       rewind: undefined,
-      wish: wish?.cause === 'rewind' ? undefined : wish && { ...wish, ...renewed },
+      wish: wish && { ...wish, ...renewed },
     },
   )
   if (!hasBegun) return ended

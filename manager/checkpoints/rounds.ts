@@ -85,12 +85,28 @@ export function withWish(
     return round?.isAwaited && isRequired
       ? withState(volume, { round: { ...round, isRequired } })
       : volume
-  const next = wish ?? { ...emptyCheckpointWish, cause, sinceMs: now, asOfWallMs: wallMs }
-  const isStronger = CAUSES.indexOf(cause) >= CAUSES.indexOf(next.cause)
+  const asked = { cause, pointId, isRequired, sinceMs: now, asOfWallMs: wallMs }
+  return withState(volume, { wish: joinWishes(wish, { ...emptyCheckpointWish, ...asked }) })
+}
+
+function joinWishes(wish: CheckpointWish | undefined, asked: CheckpointWish): CheckpointWish {
+  if (wish === undefined) return asked
+  const { cause, pointId } = asked
+  const joined = { ...wish, isRequired: asked.isRequired || wish.isRequired }
+  if (wish.cause === 'rewind')
+    return cause === 'rewind' ? joined : { ...joined, other: joinWishes(wish.other, asked) }
   // A rewind in place needs a checkpoint, so no backup may stand in.
-  const failure = cause === 'rewind' ? '' : next.failure
-  const own = isStronger && { cause, pointId, failure }
-  return withState(volume, { wish: { ...next, ...own, isRequired: isRequired || next.isRequired } })
+  if (cause === 'rewind') return { ...joined, cause, pointId, failure: '', other: wish }
+  return CAUSES.indexOf(cause) >= CAUSES.indexOf(wish.cause)
+    ? { ...joined, cause, pointId }
+    : joined
+}
+
+/** Returns what is left of the wish when a rewind ends. Others may have counted on the rewind's point. */
+export function withoutRewindWish(wish: CheckpointWish | undefined): CheckpointWish | undefined {
+  return wish?.cause === 'rewind'
+    ? wish.other && { ...wish.other, isRequired: wish.isRequired }
+    : wish
 }
 
 /** Lets the tasks that wait now start even if the volume gets no point. */
