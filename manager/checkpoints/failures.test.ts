@@ -126,6 +126,24 @@ describe('a deployment without a point', () => {
     expect(swarm.starts.filter((each) => each.includes('v2'))).toEqual(['web v2 on v1'])
   })
 
+  test('does not inherit the accepted loss of a deployment whose point it shares', () => {
+    const services = { db: { mounts: ['data', 'other'] } }
+    const swarm = open(services)
+    swarm.starts.length = 0
+    swarm.slow.add('save')
+    swarm.accepting('data').deploy('v2', services)
+    swarm.pass(20 * SECOND_MS)
+
+    swarm.accepting('other').deploy('v3', services)
+    swarm.broken.add('save')
+    swarm.failing.set('backup', 'no route')
+    swarm.slow.clear()
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.starts.filter((each) => each.includes('v3'))).toEqual([])
+    expect(findVerdict(swarm, 3)?.reason).toMatch(/volume data got no point/)
+  })
+
   test('does not start while the home is removed, and its mirror has yet to take over', () => {
     const swarm = open()
     swarm.held.add('promote')

@@ -81,9 +81,11 @@ export function withWish(
   }: Partial<Pick<CheckpointWish, 'pointId' | 'isRequired'>> = {},
 ): SwarmVolume {
   const { wish, round } = stateOf(volume)
+  // Tasks for which a loss was accepted may have stopped waiting before the point is saved.
+  const isUnsaved = round?.point?.id === pointId && round.step !== 'fetch'
   if (pointId !== '' && hasBegun(volume, pointId))
-    return round?.isAwaited && isRequired
-      ? withState(volume, { round: { ...round, isRequired } })
+    return round && (round.isAwaited || isUnsaved) && isRequired
+      ? withState(volume, { round: { ...round, isAwaited: true, isRequired } })
       : volume
   const asked = { cause, pointId, isRequired, sinceMs: now, asOfWallMs: wallMs }
   return withState(volume, { wish: joinWishes(wish, { ...emptyCheckpointWish, ...asked }) })
