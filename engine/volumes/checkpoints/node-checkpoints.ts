@@ -231,6 +231,8 @@ export class NodeCheckpoints {
     await this.#cleanings.get(order.name)
     await this.#end(volumeId)
     await history.writeList('pinned', pinnedIds)
+    // The node may have lost the volume during these waits, and the step would put its old copy back.
+    options.signal.throwIfAborted()
     await this.#runAlone(order, checkpoint, options)
     if (dropIds.length > 0) await history.drop(dropIds)
     return {}

@@ -88,7 +88,8 @@ function remove(
       swarm.watcher.discard(swarm.hosts.flatMap((each) => listData(each, name)))
     if (request?.action?.kind === 'remove') return
     volumes.delete(copy)
-    volumes.keepSnapshots(copy.volumeId, [])
+    // A standby's snapshots and a mirror lie outside of the volume's folder.
+    if (request !== undefined) volumes.keepSnapshots(copy.volumeId, [])
     volumes.noteChange()
   }
   if (request === undefined) finish()

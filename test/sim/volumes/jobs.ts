@@ -96,7 +96,9 @@ export class SimJob {
   #runCheckpointStep(): void {
     const [order, { checkpoints }] = [this.#order, this.#host]
     const { step, checkpointId: id = '', isAlone } = order.checkpoint ?? {}
-    if (step !== 'hold' && step !== 'save') checkpoints.reset(order)
+    const isAloneStep = step !== 'hold' && step !== 'save'
+    if (isAloneStep) checkpoints.reset(order)
+    if (isAloneStep && this.#isCancelled) return
     if (step === 'prepare') this.#finish(() => checkpoints.prepare(order, id) ?? {})
     else if (step === 'hold') this.#finish(() => checkpoints.hold(order, id) ?? this.#followHold())
     else if (step === 'save') {
@@ -105,7 +107,7 @@ export class SimJob {
     } else if (step === 'fetch') this.#transfer(() => this.#fetch(id) ?? this.#drop())
     else if (step === 'verify') this.#transfer(() => checkpoints.verify(order, id) ?? this.#drop())
     else if (step === 'tidy') this.#finish(() => this.#drop())
-    else if (!this.#isCancelled) {
+    else {
       const begun = checkpoints.beginRewind(order, id)
       this.#isRewriting = typeof begun !== 'string'
       if (typeof begun === 'string') this.#end(begun)
