@@ -1,6 +1,7 @@
 /** Makes checkpoints with the real storage daemons of two nodes on one host. The test plays the managers. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { readSpace } from '../../engine/volumes/commands.ts'
 import { MIB } from '../../lib/amount.ts'
@@ -64,6 +65,16 @@ test('held writes go on by themselves, and the checkpoint says that they did', a
 
   expect(await order(a, { step: 'save', checkpointId: FIRST })).toMatchObject({ isApart: true })
   expect(await readCopy(a, FIRST)).not.toContain('late')
+})
+
+test('a cancelled step does not bring back a copy that the node has set aside', async () => {
+  const { a } = await newPair()
+  a.data.setHomes([])
+  await a.run({ kind: 'tidy', epoch: 0 })
+
+  await order(a, { step: 'prepare', checkpointId: FIRST }, { signal: AbortSignal.abort() })
+
+  expect(existsSync(`${a.directory}/copies/v1.1`)).toBe(true)
 })
 
 test('the checkpoints outlive the home, and the next home builds on them', async () => {
