@@ -24,12 +24,7 @@ import { isJob, isScheduled } from '../model/mode.ts'
 import { hasStarted } from '../model/mounts/host-folders.ts'
 import { isSameProgram, newDirtyTest } from '../model/outdated-task.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
-import {
-  awaitsCheckpoint,
-  CHECKPOINT_WAIT,
-  isWaiting,
-  replacesTasks,
-} from '../model/start-order.ts'
+import { awaitsCheckpoint, replacesTasks, withCheckpointWait } from '../model/start-order.ts'
 import { isDead } from '../model/task.ts'
 import { listChanged } from '../requests/dependencies.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
@@ -97,7 +92,7 @@ export function withCheckpoints(
   const waits = changed
     .filter((each) => renewed.includes(each) || awaitsCheckpoint(view.services.get(each.id)))
     .filter((each) => !awaitsCheckpoint(each) && listReachable(draft.view, each).some(isAwaited))
-  const held = new Map(waits.map((each) => [each.id, withWait(view, each)]))
+  const held = new Map(waits.map((each) => [each.id, withCheckpointWait(view, each)]))
   const stacks = changes.some(({ table }) => table === 'stacks')
     ? []
     : [
@@ -272,13 +267,6 @@ function getCause(body: WriteRequest['body']): CheckpointCause {
     body?.kind === 'stackRollback' ||
     (body?.kind === 'serviceUpdate' && body.serviceUpdate.rollback)
   return isRollback ? 'rollback' : 'deployment'
-}
-
-function withWait(view: View, service: Service): Service {
-  const before = view.services.get(service.id)
-  const startedSpecVersion =
-    before && !isWaiting(before) ? before.specVersion : (before?.startedSpecVersion ?? 0)
-  return { ...service, waitsFor: [...service.waitsFor, CHECKPOINT_WAIT], startedSpecVersion }
 }
 
 /** Stores the code that belongs to the checkpoint, if earlier updates have left no revision. */

@@ -243,6 +243,20 @@ test('a rollback by a user is refused, and its repetition has the same target', 
   expect([swarm.starts, findVerdict(swarm, 3)?.state]).toEqual([['db v1 on v2'], 'passed'])
 })
 
+test("the automatic rollback of a service writes nothing into another deployment's point", () => {
+  const swarm = open({ db: {}, web: { mounts: [] } })
+  swarm.updateImage('v2')
+  swarm.pass(12 * SECOND_MS)
+  swarm.slow.add('prepare')
+  swarm.updateImage('v3', 'web', { mounts: [] })
+
+  swarm.exit('shop_db')
+  swarm.pass(SECOND_MS)
+  swarm.mend(MINUTE_MS)
+
+  expect([swarm.read(swarm.state().deployedPointId), swarm.data.get('data')]).toEqual(['v2', 'v1'])
+})
+
 test('the automatic rollback to the last good version needs no point', () => {
   const swarm = open()
   swarm.deploy('v2')

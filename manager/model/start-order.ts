@@ -140,3 +140,11 @@ export function describeTaskWait(view: View, task: Task): string {
   if (isHeldBack(service, task)) return describeWait(service)
   return describeAwaited(listAbsences(view, task, view.timeMs))
 }
+
+/** Returns the changed service as it waits for a checkpoint. `view` has it from before the change. */
+export function withCheckpointWait(view: View, service: Service): Service {
+  const before = view.services.get(service.id)
+  const startedSpecVersion =
+    before && !isWaiting(before) ? before.specVersion : (before?.startedSpecVersion ?? 0)
+  return { ...service, waitsFor: [...service.waitsFor, CHECKPOINT_WAIT], startedSpecVersion }
+}

@@ -8,6 +8,7 @@ import { newMessage } from '../../../rules/reasons/codes.ts'
 import { viewAfter } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
 import { findFinalPoint, findFirstTryPoint, lacksFirstTryPoint } from '../checkpoints/revisions.ts'
+import { isAwaited } from '../checkpoints/sets.ts'
 import { findTakenPort } from '../claims/ports.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
@@ -17,6 +18,7 @@ import { keepServiceGuards, keepStackGuards } from '../routes/kept-guards.ts'
 import { rollBackPreview } from '../stack-settings/previews.ts'
 import { readSettings } from '../stack-settings/settings.ts'
 import { findStackName, listRevisions, listStackServices } from '../stacks.ts'
+import { awaitsCheckpoint, withCheckpointWait } from '../start-order.ts'
 import { getState } from '../task.ts'
 import { listWrittenMounts, rollBack } from '../update-status.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
@@ -131,7 +133,12 @@ export function undoUpdate(
     { now, wallMs, ...newMessage(message, ['rolled-back']) },
   )
   if (rolledBack === undefined) return 'there is no previous spec to roll back to'
-  return withRevision({ view, now, wallMs, author: MANAGERS }, rolledBack, 'failed')
+  // The point of another change names the present code, so the older one must not write into it.
+  const waits =
+    !awaitsCheckpoint(rolledBack) &&
+    listMounted(view, service).some(({ volume }) => isAwaited(volume))
+  const held = waits ? withCheckpointWait(view, rolledBack) : rolledBack
+  return withRevision({ view, now, wallMs, author: MANAGERS }, held, 'failed')
 }
 
 /** Returns the service with a verdict that says what its rollback has kept. */
