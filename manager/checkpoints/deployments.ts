@@ -4,12 +4,12 @@
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
-import type { Checkpoint, CheckpointCause } from '../../proto/gen/checkpoints.ts'
+import type { Checkpoint, CheckpointCause, PointOrigin } from '../../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
-import { getOrigin } from '../model/checkpoints/origin.ts'
+import { getFormerOrigin, getOrigin, hasRun } from '../model/checkpoints/origin.ts'
 import { isRefused } from '../model/checkpoints/refusal.ts'
 import {
   getMethod,
@@ -21,8 +21,7 @@ import {
 } from '../model/checkpoints/sets.ts'
 import { MANAGERS } from '../model/history/service-history.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
-import { hasStarted } from '../model/mounts/host-folders.ts'
-import { isSameProgram, newDirtyTest } from '../model/outdated-task.ts'
+import { newDirtyTest } from '../model/outdated-task.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { awaitsCheckpoint, replacesTasks, withCheckpointWait } from '../model/start-order.ts'
 import { isDead } from '../model/task.ts'
@@ -86,7 +85,9 @@ export function withCheckpoints(
   const isRepair = isBackToGood(view, body, context) && !startsUntried(view, draft.view, body)
   const occasion = { cause, isNew, isRepair, joinsWait: isAnyWaiting(view, renewed) }
   const wished = [...Map.groupBy(volumes, getSetKey)]
-    .flatMap(([key, set]) => withWishes(view, key, set, occasion, context))
+    .flatMap(([key, set]) =>
+      withWishes(view, getFormerOrigin(view, draft.view, key), set, occasion, context),
+    )
     .map((object): Change => ({ kind: 'update', table: 'volumes', object }))
   draft.apply(wished)
   const waits = changed
@@ -115,7 +116,7 @@ export function withCheckpoints(
 
 function withWishes(
   view: View,
-  key: string,
+  formerOrigin: PointOrigin,
   volumes: readonly SwarmVolume[],
   { cause, isNew, isRepair, joinsWait }: Occasion,
   context: HandlerContext,
@@ -125,7 +126,6 @@ function withWishes(
   const needsId = cause === 'deployment' && takers.length > 0
   const awaitedId = joinsWait ? takers.map(findAwaitedId).find(Boolean) : undefined
   const id = needsId ? (awaitedId ?? newCheckpointId(wallMs, random)) : ''
-  const formerOrigin = getOrigin(view, key, [])
   const deployed = isNew && { deployedMs: now, deployedWallMs: wallMs, deployedPointId: id }
   return volumes.map((volume) => {
     const noted = withState(volume, { formerOrigin, refusal: '', ...deployed })
@@ -155,12 +155,8 @@ function isBackToGood(view: View, body: WriteRequest['body'], { author }: Handle
 /** A revision can have specs that were replaced while they still waited for their own point. */
 function startsUntried(before: View, after: View, body: WriteRequest['body']): boolean {
   const stack = body?.kind === 'stackRollback' ? body.stackRollback.name : ''
-  const hasRun = (service: Service): boolean =>
-    [...before.tasks.by('service', service.id)].some(
-      (task) => hasStarted(task) && isSameProgram(task, service),
-    )
   return listStackServices(after, stack).some(
-    (each) => awaitsCheckpoint(before.services.get(each.id)) && !hasRun(each),
+    (each) => awaitsCheckpoint(before.services.get(each.id)) && !hasRun(before, each),
   )
 }
 

@@ -243,6 +243,21 @@ test('a rollback by a user is refused, and its repetition has the same target', 
   expect([swarm.starts, findVerdict(swarm, 3)?.state]).toEqual([['db v1 on v2'], 'passed'])
 })
 
+test('a point does not name a revision that was replaced before any of its tasks started', () => {
+  const swarm = open()
+  swarm.held.add('stop')
+  swarm.deploy('v2')
+  swarm.pass(5 * SECOND_MS)
+
+  swarm.deploy('v3')
+  swarm.release('stop')
+  swarm.pass(MINUTE_MS)
+
+  const { points, deployedPointId } = swarm.state()
+  expect(swarm.starts).not.toContain('db v2 on v1')
+  expect(points.find(({ id }) => id === deployedPointId)?.origin?.revision).toBe(1)
+})
+
 test("the automatic rollback of a service writes nothing into another deployment's point", () => {
   const swarm = open({ db: {}, web: { mounts: [] } })
   swarm.updateImage('v2')

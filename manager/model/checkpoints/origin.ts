@@ -4,9 +4,12 @@
  */
 import { crc32c } from '../../../lib/crc32c.ts'
 import { emptyPointOrigin, type PointOrigin } from '../../../proto/gen/checkpoints.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
 import type { View } from '../../store/view.ts'
+import { hasStarted } from '../mounts/host-folders.ts'
+import { isSameProgram } from '../outdated-task.ts'
 import {
   listChangedSince,
   listRevisions,
@@ -29,6 +32,39 @@ export function getOrigin(view: View, key: string, volumeIds: readonly string[])
   const isChanged = revision === 0 || listChangedSince(view, key).length > 0
   const changesSum = isChanged ? sumUp(services.flatMap(({ spec }) => spec ?? [])) : 0
   return { stack: key, revision, changesSum, volumeIds }
+}
+
+/**
+ * Returns the origin for the point before a write, which leads to the state `after`. A deployment that
+ * the write replaces before any of its tasks has started has written nothing.
+ */
+export function getFormerOrigin(view: View, after: View, key: string): PointOrigin {
+  const origin = getOrigin(view, key, [])
+  const revisions = listRevisions(view, key)
+  const [earlier] = listSet(view, key).flatMap((volume) => stateOf(volume).formerOrigin ?? [])
+  const number = findRevisionOf(view, key, earlier)
+  const former = revisions.find(({ revision }) => revision === number)
+  const state = revisions[0]?.verification?.state
+  if (!earlier || !former || (state !== 'open' && state !== 'failed')) return origin
+  const sums = new Set(former.services.map((spec) => sumUp([spec])))
+  const sumOf = (service: Service | undefined): number => sumUp(service?.spec ? [service.spec] : [])
+  const changed = listStackServices(view, key).filter((service) => !sums.has(sumOf(service)))
+  const isStarting = (service: Service): boolean =>
+    [...view.tasks.by('service', service.id)].some(
+      (task) => task.desiredState === 'running' && isSameProgram(task, service),
+    )
+  const isSkipped = (service: Service): boolean =>
+    sumOf(after.services.get(service.id)) !== sumOf(service) &&
+    !hasRun(view, service) &&
+    !isStarting(service)
+  return changed.length > 0 && changed.every(isSkipped) ? earlier : origin
+}
+
+/** Returns whether a task has started with the service's present program. */
+export function hasRun(view: View, service: Service): boolean {
+  return [...view.tasks.by('service', service.id)].some(
+    (task) => hasStarted(task) && isSameProgram(task, service),
+  )
 }
 
 /**
