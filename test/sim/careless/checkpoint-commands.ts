@@ -8,6 +8,8 @@ import type { RewindWish } from '../../../api/timeline/target.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { listPoints } from '../../../manager/model/checkpoints/points.ts'
 import { listSet } from '../../../manager/model/checkpoints/sets.ts'
+import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
+import { listTaskVolumes } from '../../../manager/model/volumes/homes.ts'
 import { getVolumeState } from '../../../manager/model/volumes/life-cycle.ts'
 import type { CheckpointChange } from '../../../proto/gen/checkpoints.ts'
 import { emptyStoredBackup } from '../../../proto/gen/container-streams.ts'
@@ -76,10 +78,13 @@ export function checkRewindsEnd(operator: Operator): void {
     swarm.count('rewinds that cannot finish')
     return
   }
+  // A node may return with newer data after the task was prepared. It must then wait for a user's choice.
   const findIdle = (): Task | undefined =>
     [...operator.view.tasks.by('desired', 'ready')].find(
-      ({ serviceAnnotations, status }) =>
-        serviceAnnotations?.name === `${STACK}_db` && status?.state === 'ready',
+      (task) =>
+        task.serviceAnnotations?.name === `${STACK}_db` &&
+        task.status?.state === 'ready' &&
+        !listTaskVolumes(operator.view, task).some(isInDoubt),
     )
   const isIdle = (): boolean =>
     findIdle() !== undefined &&
