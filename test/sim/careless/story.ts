@@ -4,6 +4,7 @@
  * all hosts return, and a new deployment shows which data the database gets.
  */
 
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { CHECKPOINT_COMMANDS, checkRewindsEnd, takeCheckpoint } from './checkpoint-commands.ts'
 import { ISSUED } from './commands.ts'
 import { CHECKPOINT_FAULTS, DISK_FAULTS, FAULTS, MIRROR_FAULTS, RELEASE_FAULTS } from './faults.ts'
@@ -132,8 +133,16 @@ function repair(operator: Operator): void {
   for (const { id, spec } of operator.view.nodes.list())
     if (spec?.availability !== 'active')
       operator.do('node update', () => editNode(operator, id, { availability: 'active' }))
+  const sinceMs = operator.view.timeMs
   operator.do('stack deploy', deploy)
   run(40)
+  // A host that joins again is too late for this deployment's point, so a user would try once more.
+  const isRefused = ({ checkpoints }: SwarmVolume): boolean =>
+    checkpoints !== undefined && checkpoints.deployedMs >= sinceMs && checkpoints.refusal !== ''
+  if ([...operator.view.volumes.list()].some(isRefused)) {
+    operator.do('stack deploy', deploy)
+    run(40)
+  }
   if (acceptOtherCode(operator)) run(40)
   if (swarm.hosts.some(({ volumes }) => volumes.listMounted().length > 0))
     swarm.count('databases that run at the end')
