@@ -22,6 +22,7 @@ export type Limit = {
   readonly max: number
   readonly table: Change['table']
   readonly list: (view: View) => readonly Use[]
+  readonly advice?: string
 }
 
 /** Compose files choose their own subnets from these, also outside of the swarm's pools. */

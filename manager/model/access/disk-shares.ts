@@ -1,7 +1,7 @@
 /**
  * Measures the disk space that volumes with a file system of their own reserve on each node, so that
- * `shares.ts` can divide it. A request comes before the choice of nodes, so a copy without a node
- * counts for the one with the most room among those that may run its tasks.
+ * `shares.ts` can divide it. A request comes before the choice of nodes. So the caller's copy without
+ * a node counts for each node that could get it, and another one's for the node with the most room.
  */
 import { MIB } from '../../../lib/amount.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
@@ -23,6 +23,7 @@ import {
   nameOfNodeId,
 } from '../volumes/homes.ts'
 import { getAskedBytes } from '../volumes/size.ts'
+import { isInScope, type Scope } from './access.ts'
 import type { Limit, Use } from './address-shares.ts'
 
 type Size = { readonly bytes: number; readonly copies: number }
@@ -33,7 +34,11 @@ type Reservation = Size & {
 }
 
 /** Returns no limit for a node that has not reported its room. */
-export function listDiskLimits(view: View, changes: readonly Change[]): readonly Limit[] {
+export function listDiskLimits(
+  view: View,
+  scope: Scope,
+  changes: readonly Change[],
+): readonly Limit[] {
   const { table } = changes.find((each) => ['services', 'volumes'].includes(each.table)) ?? {}
   if (table === undefined) return []
   const disks = measureDisks(view)
@@ -42,7 +47,10 @@ export function listDiskLimits(view: View, changes: readonly Change[]): readonly
     what: `MiB reserved for volumes on node ${nameOfNodeId(view, id)}`,
     max: Math.floor(bytes / MIB),
     table,
-    list: (state) => known.getOrInsertComputed(state, () => listUses(state, disks)).get(id) ?? [],
+    list: (state) =>
+      known.getOrInsertComputed(state, () => listUses(state, scope, disks)).get(id) ?? [],
+    advice:
+      'a new volume counts for each node that could get it, so add fewer at once, constrain its service to larger nodes',
   }))
 }
 
@@ -61,7 +69,11 @@ function measureDisks(view: View): ReadonlyMap<string, number> {
   return disks
 }
 
-function listUses(view: View, disks: ReadonlyMap<string, number>): Map<string, Use[]> {
+function listUses(
+  view: View,
+  scope: Scope,
+  disks: ReadonlyMap<string, number>,
+): Map<string, Use[]> {
   const uses = new Map<string, Use[]>()
   const rooms = new Map(disks)
   const reserve = (id: string, { labels, bytes }: Reservation): void => {
@@ -70,6 +82,7 @@ function listUses(view: View, disks: ReadonlyMap<string, number>): Map<string, U
   }
   const reservations = listReservations(view)
   for (const each of reservations) for (const id of each.nodeIds) reserve(id, each)
+  const free = new Map(rooms)
   const nodes = [...view.nodes.list()].filter(({ id }) => disks.has(id))
   const allowed = new Map<string, readonly string[]>()
   for (const each of reservations.filter(({ copies, nodeIds }) => copies > nodeIds.length)) {
@@ -82,8 +95,10 @@ function listUses(view: View, disks: ReadonlyMap<string, number>): Map<string, U
       .filter((id) => !nodeIds.includes(id))
       .sort((left, right) => (rooms.get(right) ?? 0) - (rooms.get(left) ?? 0))
     // A volume goes without a further copy that does not fit.
-    for (const [at, id] of roomiest.slice(0, copies - nodeIds.length).entries())
-      if (at + nodeIds.length === 0 || each.bytes <= (rooms.get(id) ?? 0)) reserve(id, each)
+    const isOwn = isInScope(scope, each.labels)
+    for (const [at, id] of roomiest.slice(0, isOwn ? undefined : copies - nodeIds.length).entries())
+      if (at + nodeIds.length === 0 || each.bytes <= ((isOwn ? free : rooms).get(id) ?? 0))
+        reserve(id, each)
   }
   return uses
 }

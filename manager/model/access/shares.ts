@@ -102,10 +102,10 @@ export function checkShares(
       (sum, { labels, amount }) => (isInScope(caller, labels) === isOwn ? sum + amount : sum),
       0,
     )
-  for (const { what, max, table, list } of [
+  for (const { what, max, table, list, advice = 'remove some' } of [
     ...LIMITS,
     ...listAddressLimits(after, caller, changes),
-    ...listDiskLimits(before, changes),
+    ...listDiskLimits(before, caller, changes),
   ]) {
     if (!changes.some((change) => change.table === table)) continue
     const uses = list(after)
@@ -113,7 +113,7 @@ export function checkShares(
     if (own > share && own > add(list(before), true))
       throw newDenial(
         caller,
-        `may not have ${own} ${what}, because the share of its scope is ${Math.max(0, share)}: remove some, or let a token without a scope add them`,
+        `may not have ${own} ${what}, because the share of its scope is ${Math.max(0, share)}: ${advice}, or let a token without a scope add them`,
       )
   }
 }

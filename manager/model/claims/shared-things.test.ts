@@ -441,7 +441,7 @@ describe('the disk space that a scope reserves', () => {
     expect(await set(blog, 'blog_a', 29)).toBe('')
   })
 
-  test('includes each copy that a service declares, on the nodes that may run it', () => {
+  test('includes each volume that a service declares, on each node that could get it', () => {
     setRooms(100, 100)
     const check = (replicas: number, standbys: number, on?: string) => () => {
       const spec = volumeSpec('blog_db', {
@@ -457,11 +457,10 @@ describe('the disk space that a scope reserves', () => {
       checkShares({ caller, before: view(), after: viewAfter(view(), changes) }, changes)
     }
 
-    const most = 5 * view().nodes.size
-    expect(most).toBeGreaterThan(6)
-    expect(check(most, 0)).not.toThrow()
-    expect(check(most + 1, 0)).toThrow(SHARE)
-    expect(check(most - 1, 1)).toThrow(SHARE)
+    expect(check(5, 1)).not.toThrow()
+    expect(check(6, 0)).toThrow(SHARE)
+    setRooms(100, 15)
+    expect(check(1, 0)).toThrow(/each node that could get it/)
     expect(check(5, 0, 'alpha')).not.toThrow()
     expect(check(6, 0, 'alpha')).toThrow(SHARE)
   })
