@@ -3,7 +3,7 @@ import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
@@ -79,13 +79,9 @@ test('a line is found after ten deployments, a scale to 0, the removal and a res
     async () => (await cluster.listTasks(manager, 'shop_web')).length < 5,
   )
   expect(await run('service', 'logs', '--raw', '--grep', 'release', 'shop_web')).toBe(all)
-  const docker = await promisify(execFile)('docker', [
-    '-H',
-    `unix://${manager.socket}`,
-    'service',
-    'logs',
-    'shop_web',
-  ])
+  // Docker's client inspects each line's task, and fails if the managers have just deleted that one.
+  const args = ['-H', `unix://${manager.socket}`, 'service', 'logs', 'shop_web']
+  const docker = await vi.waitFor(() => promisify(execFile)('docker', args))
   expect(docker).toMatchObject({ stdout: expect.stringMatching(/release 10\.\n$/), stderr: '' })
   expect(docker.stdout).not.toContain('release 0.')
 
