@@ -22,7 +22,7 @@ const WITH_MARKERS: readonly (Bug & Wanted)[] = [
   {
     name: "a service's rollback that drops a guard",
     file: 'manager/model/history/undo.ts',
-    search: 'keepServiceGuards(view, service.spec, service.previousSpec)',
+    search: 'keepServiceGuards(view, spec, service.previousSpec)',
     replacement: '{ spec: service.previousSpec, notes: [] }',
     fault: 'service update .* => reopens: .* shop.own.test/admin of shop_web',
     commands: [OPEN_SHOP, 'CRASH=1 --route-add shop.own.test/admin.* shop_web'],
