@@ -12,7 +12,7 @@ import type { PlannedRoute, RoutePlan } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
 import { LIVE_MAP } from './servers.ts'
 
-/** The value of such an entry. Its key is a backend's name and a path, in lower case. */
+/** The value of the live map's entries for waiting requests. A key is a backend and a path, in lower case. */
 export const WAITS = 'waits'
 /** Takes the place of the path if there is none, or if a task could read it in several ways. */
 export const ANY_PATH = '?'
@@ -20,7 +20,10 @@ export const ANY_PATH = '?'
 /** Each change of a task asks again, and a comparison can be slow. */
 const compared: WeakMap<RoutePlan, WeakMap<RoutePlan, readonly string[]>> = new WeakMap()
 
-/** Returns the condition that a request waits. `path` is an argument list of `concat`. */
+/**
+ * Returns HAProxy's condition for a request that must wait. `backend` names the variable with its
+ * backend, and `path` has the arguments with which the converter `concat` appends its path.
+ */
 export function formatWaits(backend: string, path: string): string {
   return `{ var(${backend}),concat(${path}),lower,map_beg(${LIVE_MAP}) -m str ${WAITS} }`
 }

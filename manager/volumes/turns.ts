@@ -1,8 +1,8 @@
 /**
  * Says whether a move that nobody has asked for must wait for those that are under way. A node takes
  * part in one copy at a time, which spares its disk and counts its room once. Switches of sides and
- * the first mirrors of small volumes are the exceptions. A move that has its first copy, and may not
- * stop its tasks, gives up its turn. `moves.ts` begins the moves.
+ * the first mirrors of small volumes are the exceptions. A move gives up its turn while it waits for
+ * a job or a disruption budget. `moves.ts` begins the moves.
  */
 import { MIB } from '../../lib/amount.ts'
 import type { Node } from '../../proto/gen/objects.ts'

@@ -495,6 +495,7 @@ test('a check finds a port that a program uses, and lets one pass that an old ta
   await serve(HOST, 9000)
 
   await host.checkPorts([hostPort(9001), hostPort(9002), hostPort(0)])
+  await host.checkPorts([{ ...hostPort(9000), address: '127.0.0.2' }])
 
   await expect(host.checkPorts([hostPort(22)])).rejects.toThrow('port 22/tcp belongs to ssh')
   await expect(host.checkPorts([hostPort(9002), hostPort(9000)])).rejects.toThrow(

@@ -50,7 +50,7 @@ export function listDiskLimits(
     list: (state) =>
       known.getOrInsertComputed(state, () => listUses(state, scope, disks)).get(id) ?? [],
     advice:
-      'a new volume counts for each node that could get it, so add fewer at once, constrain its service to larger nodes',
+      'remove some, add fewer at once (a new volume counts for each node that could get it), constrain the service to larger nodes',
   }))
 }
 
