@@ -131,6 +131,8 @@ test('a stack goes back with its data, and forward again', LONG, async () => {
 test('an entry opens as a preview, with the code and the data of its time', LONG, async () => {
   await button('Open as a preview: before revision 2').click()
   await page.getByLabel('Name', { exact: true }).fill('before')
+  await page.getByText("before_data would get production's data uncleaned").waitFor()
+  await page.getByLabel('Copy volumes that no job cleans').check()
   await confirm('Open the preview', 'volume before_data gets a copy', 'preview')
 
   await page.getByText('Its data is from shop').waitFor()
