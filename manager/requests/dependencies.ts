@@ -7,7 +7,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
-import { isOneTime } from '../model/history/one-time.ts'
+import { mayBeOneTime } from '../model/history/one-time.ts'
 import type { Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { isJob } from '../model/mode.ts'
@@ -91,7 +91,7 @@ export function restartDependents(
     if (replacesTasks(old, service)) replaced.add(keyOf(service))
   if (replaced.size === 0) return []
   const users = [...draft.view.services.by('restarts', 'restarts')].flatMap((user) =>
-    (isJob(user) || isOneTime(user, [...before.tasks.by('service', user.id)])
+    (isJob(user) || mayBeOneTime(before, user, now)
       ? []
       : (user.spec?.dependencies ?? [])
     )

@@ -25,7 +25,7 @@ import { newChanges } from '../../rules/reasons/codes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
-import { isOneTime, lacksOnlyFiles, runsAgain } from '../model/history/one-time.ts'
+import { isOneTime, lacksOnlyFiles, mayBeOneTime, runsAgain } from '../model/history/one-time.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
@@ -157,7 +157,7 @@ export function addRevision(
   const hadFinished = new Map(
     listStackServices(at.view, name)
       .filter(({ id }) => view.services.get(id) === undefined)
-      .map((each) => [nameOf(each), isOneTime(each, [...at.view.tasks.by('service', each.id)])]),
+      .map((each) => [nameOf(each), mayBeOneTime(at.view, each, at.now)]),
   )
   const sparedTasks = new Map(
     present.flatMap((each) => (each.sparedTask ? [[nameOf(each), each.sparedTask] as const] : [])),

@@ -3,7 +3,8 @@ import { describe, expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { emptyStackDeploy } from '../../../proto/gen/control.ts'
+import { emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { emptyActivity, type TaskStatus } from '../../../proto/gen/objects.ts'
 import { emptyFileReference, emptyServiceDependency } from '../../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
@@ -195,6 +196,35 @@ describe('a drain during a first run', () => {
 
     expect(swarm.running('migrate').map((each) => each.id === id)).toEqual([false])
   })
+})
+
+test('a first run does not begin again with a restart of its dependency', () => {
+  const dependencies = [{ ...emptyServiceDependency, service: 'db', restart: true }]
+  const swarm = new VolumeSwarm()
+  swarm.createAll({ db: { image: 'v1', mounts: [] }, migrate: { ...ONCE, spec: { dependencies } } })
+  swarm.pass(1_000)
+
+  swarm.update('db', { image: 'v2', mounts: [] })
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.tasks('migrate')).toHaveLength(1)
+})
+
+test('a rollback does not create a service again that was pruned during its first run', () => {
+  const swarm = new VolumeSwarm()
+  const labels = new Map([[STACK_LABEL, 'shop']])
+  for (const names of [['db', 'migrate'], ['db']]) {
+    const services = names.map((name) =>
+      specOf(name, { ...(name === 'db' ? { mounts: [] } : ONCE), spec: { annotations: { name, labels } } }),
+    )
+    const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, prune: true }
+    swarm.send({ kind: 'stackDeploy', stackDeploy })
+    swarm.pass(1_000)
+  }
+
+  swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop', revision: 1 } })
+
+  expect([...swarm.view.services.list()].map(nameOf)).toEqual(['db'])
 })
 
 test('a first run does not become a server while nobody sees its node', () => {

@@ -62,6 +62,12 @@ export function isRunningOnce(view: View, task: Task, now: number): boolean {
   return isOneTime(service, isYoung ? tasks.filter(({ id }) => id !== task.id) : tasks)
 }
 
+/** Like `isOneTime`, but a first run that is under way has not yet shown that it is a server. */
+export function mayBeOneTime(view: View, service: Service, now: number): boolean {
+  const tasks = [...view.tasks.by('service', service.id)]
+  return isOneTime(service, tasks) || tasks.some((task) => isRunningOnce(view, task, now))
+}
+
 /** Returns whether the task has ended as it should: with 0, in a slot where no server ran. */
 export function hasDoneItsWork(task: Task, slot: readonly Task[]): boolean {
   const before = findPredecessor(task, slot)
