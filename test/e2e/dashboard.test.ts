@@ -170,6 +170,18 @@ test('the first view needs few scripts', async () => {
   expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(FIRST_SCRIPTS_BYTES_MAX)
 })
 
+test.each([
+  [1, 'Nodes'],
+  [2, 'Reload the page'],
+])('a screen whose script has failed %i times shows "%s"', async (times, text) => {
+  await using opened = await signIn()
+  await opened.route('**/screens/nodes.js*', (route) => route.abort(), { times })
+
+  await visit('nodes', opened)
+
+  await opened.getByRole('main').getByText(text).first().waitFor()
+})
+
 test('a user finds out why services are not running', async () => {
   const crash = serviceSpec({
     name: 'crash',

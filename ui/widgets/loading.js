@@ -6,6 +6,7 @@ import { html } from '../html.js'
 import { ErrorBox, Loading } from './basics.js'
 
 const POLL_MS = 5_000
+const RELOAD_GAP_MS = 10_000
 
 /**
  * Calls `load` whenever an input changes. The previous value is kept until the next one arrives.
@@ -59,9 +60,23 @@ export function lazy(load, showMeanwhile = Loading) {
   /** @param {object} props */
   return function Lazy(props) {
     const { error } = useLoaded(async () => {
-      component = await load()
+      component = await load().catch(reloadPage)
     }, [])
     if (component) return html`<${component} ...${props} />`
     return error ? html`<${ErrorBox} error=${`${error}. Reload the page.`} />` : showMeanwhile()
   }
+}
+
+/**
+ * A browser does not ask again for a script that has failed, for example while its network changed.
+ * Throws the error if a reload has just not helped, or if the manager does not answer.
+ * @param {unknown} error
+ */
+async function reloadPage(error) {
+  const [navigation] = performance.getEntriesByType('navigation')
+  const isReload = navigation instanceof PerformanceNavigationTiming && navigation.type === 'reload'
+  if (isReload && performance.now() < RELOAD_GAP_MS) throw error
+  const reply = await fetch(location.pathname, { cache: 'no-store' }).catch(() => undefined)
+  if (!reply?.ok) throw error
+  location.reload()
 }
