@@ -65,6 +65,8 @@ export const ADDRESS_LABEL = 'io.tsswarm.address'
 const NETWORKS_LABEL = 'io.tsswarm.networks'
 /** This label contains the names of the mounted volumes, separated by spaces. */
 export const VOLUMES_LABEL = 'io.tsswarm.volumes'
+/** This label names the token toward whose share of the disk the container counts. */
+export const SHARE_LABEL = 'io.tsswarm.disk-share'
 /** The container's stop signal. The tools nerdctl and ctr read this label too. */
 export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
 
@@ -148,6 +150,7 @@ const PREPARED_LABELS: readonly string[] = [
   ADDRESS_LABEL,
   NETWORKS_LABEL,
   VOLUMES_LABEL,
+  SHARE_LABEL,
 ]
 /** The labels that are set after the container is prepared. */
 const STATE_LABELS: readonly string[] = [STARTED_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL]
@@ -172,6 +175,7 @@ export function newLabels(task: Task, facts: PreparedFacts): ReadonlyMap<string,
     [ADDRESS_LABEL, facts.address ?? ''],
     [NETWORKS_LABEL, formatNetworks(task, facts.networks)],
     [VOLUMES_LABEL, facts.volumes.join(' ')],
+    [SHARE_LABEL, task.diskShare],
   ])
 }
 

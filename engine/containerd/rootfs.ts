@@ -190,6 +190,12 @@ export function findUpperDir(mounts: readonly Mount[]): string | undefined {
   return upper?.slice(UPPER.length)
 }
 
+/** Returns the folders of the image's layers, the topmost first. Only overlayfs has them. */
+export function listLowerDirs(mounts: readonly Pick<Mount, 'options'>[]): readonly string[] {
+  const lower = mounts[0]?.options.find((option) => option.startsWith('lowerdir='))
+  return lower?.slice('lowerdir='.length).split(':') ?? []
+}
+
 /**
  * Returns a read-only version of an overlay mount, in which the container's upper directory becomes
  * the topmost lower layer.
@@ -212,8 +218,7 @@ export function mountCommand(
   target: string,
   safeOptions: readonly string[] = SAFE_OPTIONS,
 ): readonly string[] {
-  const lower = mount.options.find((option) => option.startsWith('lowerdir='))
-  const layers = lower?.slice('lowerdir='.length).split(':') ?? []
+  const layers = listLowerDirs([mount])
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
   // Shorten the layer paths by making them relative to their common parent folder. Consider only
   // layers in containerd's snapshot directory. The writable layer of a container with a disk quota
@@ -222,7 +227,7 @@ export function mountCommand(
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))
     .join(':')
-  const others = mount.options.filter((option) => option !== lower)
+  const others = mount.options.filter((option) => !option.startsWith('lowerdir='))
   const options = [...safeOptions, ...others, `lowerdir=${relative}`].join(',')
   return [
     // Set `LIBMOUNT_FORCE_MOUNT2` so that `mount` passes all options to the kernel in one call. By

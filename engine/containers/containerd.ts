@@ -80,6 +80,7 @@ import { findTaskFolder, listVolumeUsers } from '../volumes/volume-users.ts'
 import { ContainerVolumes } from '../volumes/volumes.ts'
 import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
+import { DiskGuard } from './disk-guard.ts'
 import { ExecProcesses } from './exec-processes.ts'
 import { Execs } from './execs.ts'
 import { ContainerPorts, checkOwnNetwork } from './forward/task-ports.ts'
@@ -150,6 +151,8 @@ const RETENTION: Retention = {
 }
 const READY_TIMEOUT_MS = 30_000
 const READY_POLL_MS = 50
+/** A task that writes beyond its share gets only this time to end, because it may write on. */
+const OVER_SHARE_GRACE_MS = 2_000
 const TASK_ID = /^[A-Za-z0-9]{1,64}$/
 
 export class ContainerdRuntime implements Runtime {
@@ -180,6 +183,7 @@ export class ContainerdRuntime implements Runtime {
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
   readonly #freezer: Freezer
+  readonly #diskGuard: DiskGuard
 
   /**
    * Do not call this constructor directly. Use `openContainerd`, which first creates the necessary
@@ -303,7 +307,20 @@ export class ContainerdRuntime implements Runtime {
     })
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
     const memory = new SharedMemory(host, join(runDirectory, 'shm'))
-    const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
+    const rootsDirectory = join(stateDirectory, 'roots')
+    const roots = new LimitedRoots(host, rootsDirectory)
+    this.#diskGuard = new DiskGuard({
+      client,
+      host,
+      log,
+      stateDirectory,
+      rootsDirectory,
+      store,
+      stop: (id, reason) => {
+        this.#lifecycle.blameHost(id, reason)
+        return this.#processes.stop(id, { signal: undefined, graceMs: OVER_SHARE_GRACE_MS })
+      },
+    })
     this.observe = (look) => observeContainer(look, () => cgroups.listPids(look.task.id))
     this.ports = new ContainerPorts({
       programs,
@@ -495,13 +512,13 @@ export class ContainerdRuntime implements Runtime {
     return [...((await this.volumeData?.listWarnings()) ?? []), ...ofBackups]
   }
 
-  async listImageWarnings(): Promise<readonly string[]> {
+  async listDiskWarnings(): Promise<readonly string[]> {
     const describe = async (): Promise<string | undefined> => {
       const idle = await this.#pruner.listIdleTags(Date.now())
       return idle.size === 0 ? undefined : describeIdleImages(await this.images.list(), idle)
     }
     const warning = await raceTimeout(describe(), MEASURE_MS)
-    return warning === undefined ? [] : [warning]
+    return [...(warning === undefined ? [] : [warning]), ...this.#diskGuard.listWarnings()]
   }
 
   async listDamaged(): Promise<readonly DamagedRecord[]> {
@@ -521,7 +538,10 @@ export class ContainerdRuntime implements Runtime {
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
       // registry.
       await this.#airgap?.imported(signal)
+      await this.#diskGuard.admit(task.diskShare)
       await this.#preparation.prepare(task, signal, { onPull })
+      // The task's image and volumes count only now.
+      await this.#diskGuard.admit(task.diskShare)
     })
   }
 
@@ -588,6 +608,7 @@ export class ContainerdRuntime implements Runtime {
   async close(): Promise<void> {
     this.#airgap?.close()
     this.#pruner.close()
+    this.#diskGuard.close()
     this.volumes.close()
     await this.volumeData?.close()
     await this.ports.close()

@@ -13,7 +13,7 @@ import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { isSharedImage, STEP_LABEL } from '../containerd/labels.ts'
 import { removeMountTraces } from '../containerd/mount-traces.ts'
-import { findUpperDir, type Rootfs } from '../containerd/rootfs.ts'
+import { findUpperDir, listLowerDirs, type Rootfs } from '../containerd/rootfs.ts'
 import { decodeSpec } from '../containerd/spec/oci.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../runtime/image-building.ts'
@@ -279,12 +279,8 @@ class Build implements ImageBuild {
     const { client } = this.#options
     const { container } = await client.containers.get({ id: snapshot.key }, inNamespace())
     const { mounts } = decodeSpec(container?.spec?.value ?? new Uint8Array())
-    const layers = snapshot.mounts
-      .flatMap(({ options }) => options)
-      .filter((option) => option.startsWith('lowerdir='))
-      .flatMap((option) => option.slice('lowerdir='.length).split(':'))
     const points = mounts.map(({ destination }) => destination)
-    await removeRuntimeFiles(written, layers, points)
+    await removeRuntimeFiles(written, listLowerDirs(snapshot.mounts), points)
   }
 
   /** Stores the snapshot's files as a layer. Returns undefined if no file has changed. */

@@ -115,8 +115,8 @@ export interface Runtime {
   listDamaged?(): Promise<readonly DamagedRecord[]>
   /** Returns what is wrong with volumes and backups, as far as the managers cannot know it. */
   listVolumeWarnings?(): Promise<readonly string[]>
-  /** Describes the unused images that only a user may remove. */
-  listImageWarnings?(): Promise<readonly string[]>
+  /** Describes the unused images that only a user may remove, and the scopes without a share left. */
+  listDiskWarnings?(): Promise<readonly string[]>
   /** Returns the resources that containers can take from the node's own processes. */
   listPriorityWarnings?(): readonly string[]
   /**

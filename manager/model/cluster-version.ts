@@ -26,6 +26,7 @@ export type NewBehaviour =
   | 'kept-mounts'
   | 'private-copies'
   | 'former-values'
+  | 'disk-shares'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

@@ -1,7 +1,8 @@
 /** Tests task creation, and that a task's desired and observed states can only advance. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
-import { emptyTaskStatus } from '../../proto/gen/objects.ts'
+import { emptyToken } from '../../proto/gen/access.ts'
+import { emptyRevision, emptyTaskStatus } from '../../proto/gen/objects.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { cluster, service, storeWith, task } from '../../test/build.ts'
 import { compareAge, isDead, newTask, withDesired, withManagerState, withStatus } from './task.ts'
@@ -33,6 +34,22 @@ test('newTask() copies the service’s current spec', () => {
   })
   expect(made.id).toMatch(/^[0-9a-z]{25}$/)
   expect(made.spec).toBe(web.spec?.task)
+})
+
+test.each([
+  ['a token with a scope', 'ci', { stacks: ['shop'] }, 'ci'],
+  ['a token that is removed', 'gone', {}, 'gone'],
+  ['a token without a scope', 'ci', {}, ''],
+  ['the administrator', '', {}, ''],
+])('newTask() names the share of the disk for a service of %s', (_, name, scope, diskShare) => {
+  const tokens = [{ ...emptyToken, id: 'ci', name: 'ci', ...scope }]
+  const view = storeWith({ clusters: [cluster()], tokens }).view()
+  const authors = { ofWorkload: [{ tokenId: name, narrowedTo: '', name }], ofNames: [] }
+  const deployed = { ...web, history: [{ ...emptyRevision, authors }] }
+
+  const made = newTask(deployed, { slot: 1, nodeId: '', desired: 'running' }, { ...stamp, view })
+
+  expect(made).toMatchObject({ diskShare })
 })
 
 test('newTask() uses the log driver of the swarm if its service has none', () => {

@@ -23,6 +23,7 @@ import type { GenericResource, TaskState } from '../../proto/gen/types.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { type CodedError, hasReason } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
+import { isScoped } from './access/access.ts'
 import { isHeldBack } from './cluster-version.ts'
 import { isScheduled } from './mode.ts'
 import { keepsVolumes } from './mounts/kept-volumes.ts'
@@ -63,7 +64,7 @@ export type TaskOrigin = {
 export function newTask(
   service: Service,
   origin: TaskOrigin,
-  stamp: Stamp & { readonly random: Random; readonly view: Pick<View, 'clusters'> },
+  stamp: Stamp & { readonly random: Random; readonly view: Pick<View, 'clusters' | 'tokens'> },
 ): Task {
   assert((origin.slot === 0) === (origin.nodeId !== ''), 'a task has a slot or a node', {
     service: service.id,
@@ -93,11 +94,21 @@ export function newTask(
     canary: origin.replaces?.canary ?? false,
     scheduled: isScheduled(service),
     keepsVolumes: keepsVolumes(service.spec) && !isHeldBack(stamp.view, 'kept-mounts'),
+    diskShare: isHeldBack(stamp.view, 'disk-shares') ? '' : getDiskShare(stamp.view, service),
     jobIteration: origin.replaces?.scheduled
       ? origin.replaces.jobIteration
       : (service.jobStatus?.iteration ?? 0),
     logDriver: service.spec?.task?.logDriver === undefined ? cluster?.spec?.logDriver : undefined,
   }
+}
+
+/** Returns the token with a scope that has chosen what the service runs. Its removal lifts no limit. */
+function getDiskShare(view: Pick<View, 'tokens'>, { history }: Service): string {
+  const author = history[0]?.authors?.ofWorkload.find(({ tokenId }) => {
+    const token = view.tokens.get(tokenId)
+    return token === undefined ? tokenId !== '' : isScoped(token)
+  })
+  return author?.name ?? ''
 }
 
 /**

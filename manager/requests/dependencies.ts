@@ -91,10 +91,7 @@ export function restartDependents(
     if (replacesTasks(old, service)) replaced.add(keyOf(service))
   if (replaced.size === 0) return []
   const users = [...draft.view.services.by('restarts', 'restarts')].flatMap((user) =>
-    (isJob(user) || mayBeOneTime(before, user, now)
-      ? []
-      : (user.spec?.dependencies ?? [])
-    )
+    (isJob(user) || mayBeOneTime(before, user, now) ? [] : (user.spec?.dependencies ?? []))
       .filter(({ restart }) => restart)
       .map(({ service }) => ({ user, key: nameKey(service) })),
   )

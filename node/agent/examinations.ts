@@ -32,7 +32,7 @@ export type ExamineOptions = {
     | 'ping'
     | 'listDamaged'
     | 'listVolumeWarnings'
-    | 'listImageWarnings'
+    | 'listDiskWarnings'
     | 'listPriorityWarnings'
   >
   readonly stateDirectory: string
@@ -99,13 +99,13 @@ async function reportHost(
     isPingAnswered(runtime),
     runtime.diagnosis?.testFeatures(),
   ])
-  const [described, disk, connections, barriers, ofVolumes, ofImages] = await Promise.all([
+  const [described, disk, connections, barriers, ofVolumes, ofDisk] = await Promise.all([
     isAnswering ? runtime.describe() : undefined,
     statfs(stateDirectory),
     Promise.all(addrs.map(tryToConnect)),
     runtime.diagnosis?.listBarriers() ?? [],
     runtime.listVolumeWarnings?.() ?? [],
-    (isAnswering && runtime.listImageWarnings?.()) || [],
+    (isAnswering && runtime.listDiskWarnings?.()) || [],
   ])
   return {
     warnings: [
@@ -122,7 +122,7 @@ async function reportHost(
     damagedFiles: listDamagedFiles(stateDirectory),
     damagedRecords: (isAnswering && (await runtime.listDamaged?.())) || [],
     volumeWarnings: ofVolumes,
-    diskWarnings: [...ofImages, ...(await listOldRaftLogs(stateDirectory, systemClock.wallMs()))],
+    diskWarnings: [...ofDisk, ...(await listOldRaftLogs(stateDirectory, systemClock.wallMs()))],
     freeBytes: disk.bavail * disk.bsize,
     totalBytes: disk.blocks * disk.bsize,
     freeInodes: disk.ffree,

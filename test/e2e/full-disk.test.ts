@@ -1,13 +1,17 @@
 /**
- * Tests starting a daemon when the disk that holds its state directory is full. The swarm has only
- * this one node, so the node must recover without help from other managers.
+ * Tests starting a daemon when the disk that holds its state directory is full, and that a token
+ * cannot fill it. The swarm has only this one node, so it must recover without other managers.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { readFileSync, statfsSync } from 'node:fs'
+import { readFileSync, rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { MIB } from '../../lib/amount.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+
+const SLOW = { timeout: 90_000, interval: 500 }
 
 let cluster: Cluster
 let host: Host
@@ -92,6 +96,40 @@ test('a host that boots with a full disk runs its tasks when there is space agai
   )
   const log = readFileSync(join(cluster.state.place.folder, 'h1.log'), 'utf8')
   expect(log).not.toContain('overlayfs does not work')
+})
+
+test.each([
+  ['its container', '/file', ''],
+  ['a volume', '/data/file', '--mount source=pr_data,target=/data'],
+])('a token with a scope that writes to %s stops at its share', async (_, path, mount) => {
+  const words = (line: string): string[] => line.split(/ +/)
+  const admin = (line: string): Promise<string> => mustTsswarm(host, ...words(line))
+  const before = await cluster.untilRunning(host, 'web', 2)
+  const [TSSWARM_TOKEN = ''] =
+    /TSWTKN\S+/.exec(await admin('token create previews --role deploy --stack pr')) ?? []
+  const filler = join(host.stateDirectory, 'filler')
+  const readFree = (): number => statfsSync(host.stateDirectory).bavail * 4_096
+  // The last 205 MiB of this disk are shared.
+  execFileSync('fallocate', ['--length', String(readFree() - 230 * MIB), filler])
+  const script = `trap exit TERM; while head -c 1048576 /dev/zero >>${path}; do sleep 0.1; done`
+  const create = `service create -d --name pr_app --label ${STACK_LABEL}=pr ${mount} ${IMAGE} sh -c`
+
+  const created = await tsswarm(host, [...words(create), script], { TSSWARM_TOKEN })
+
+  expect(created).toMatchObject({ exitCode: 0 })
+  const reason = 'the tasks of the token previews have used up their share'
+  await vi.waitFor(async () => {
+    const tasks = await admin('service ps --no-trunc pr_app')
+    expect(tasks).toMatch(new RegExp(`Failed.*${reason}`))
+    expect(tasks).toMatch(new RegExp(`Rejected.*${reason}`))
+  }, SLOW)
+  expect(readFree()).toBeGreaterThan(40 * MIB)
+  expect((await tsswarm(host, ['doctor'])).stdout).toContain(reason)
+  expect(await cluster.untilRunning(host, 'web', 2)).toEqual(before)
+  rmSync(filler)
+  await cluster.untilRunning(host, 'pr_app', 1)
+  await admin('service rm pr_app')
+  await admin('token rm previews')
 })
 
 test('production settings say that a disk has no room for a copy, and the task runs without one', async () => {

@@ -4,9 +4,9 @@ import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { emptyStackDeploy, emptyStackRollback } from '../../../proto/gen/control.ts'
-import { nameOf } from '../../../proto/object-name.ts'
 import { emptyActivity, type TaskStatus } from '../../../proto/gen/objects.ts'
 import { emptyFileReference, emptyServiceDependency } from '../../../proto/gen/specs.ts'
+import { nameOf } from '../../../proto/object-name.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
 import { specOf, VolumeSwarm, type Wanted } from '../../../test/volume-swarm.ts'
 import { isRunningOnce, RUN_MS } from './one-time.ts'
@@ -215,14 +215,20 @@ test('a rollback does not create a service again that was pruned during its firs
   const labels = new Map([[STACK_LABEL, 'shop']])
   for (const names of [['db', 'migrate'], ['db']]) {
     const services = names.map((name) =>
-      specOf(name, { ...(name === 'db' ? { mounts: [] } : ONCE), spec: { annotations: { name, labels } } }),
+      specOf(name, {
+        ...(name === 'db' ? { mounts: [] } : ONCE),
+        spec: { annotations: { name, labels } },
+      }),
     )
     const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, prune: true }
     swarm.send({ kind: 'stackDeploy', stackDeploy })
     swarm.pass(1_000)
   }
 
-  swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop', revision: 1 } })
+  swarm.send({
+    kind: 'stackRollback',
+    stackRollback: { ...emptyStackRollback, name: 'shop', revision: 1 },
+  })
 
   expect([...swarm.view.services.list()].map(nameOf)).toEqual(['db'])
 })

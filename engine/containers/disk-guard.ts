@@ -1,0 +1,205 @@
+/**
+ * Keeps the tasks of a token with a scope from filling the node's disk. Few file systems have quotas,
+ * so this file measures their folders while the disk is short of room. It stops the tasks that write
+ * beyond their share, and refuses new ones. `rules/data/disk-shares.ts` decides.
+ */
+import { stat, statfs } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { formatBytes, MIB } from '../../lib/amount.ts'
+import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import type { Log } from '../../lib/log.ts'
+import { ignoreMissing } from '../../lib/system-error.ts'
+import type { Container } from '../../proto/gen/containerd/containers.ts'
+import { type DiskRoom, DiskShares, type FolderUse } from '../../rules/data/disk-shares.ts'
+import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
+import { listRecords } from '../containerd/container-records.ts'
+import { SHARE_LABEL } from '../containerd/labels.ts'
+import { findUpperDir, listLowerDirs } from '../containerd/rootfs.ts'
+import { makeRoom } from '../runtime/expendable-files.ts'
+import type { Host } from '../runtime/host.ts'
+import { countFiles, measureDiskUse } from '../volumes/commands.ts'
+import type { VolumeStore } from '../volumes/volume-store.ts'
+import { readVolumeUser } from '../volumes/volume-users.ts'
+
+export type DiskGuardOptions = {
+  readonly client: ContainerdClient
+  readonly host: Host
+  readonly log: Log
+  readonly stateDirectory: string
+  /** The folder of the root file systems that have a size. */
+  readonly rootsDirectory: string
+  readonly store: Pick<VolumeStore, 'list'>
+  readonly stop: (taskId: string, reason: string) => Promise<void>
+}
+
+/** A disk can run out of bytes or of files. */
+type Meter = {
+  readonly shares: DiskShares
+  readonly read: (path: string) => Promise<DiskRoom>
+  readonly measure: typeof measureDiskUse
+  readonly format: (amount: number) => string
+}
+
+/** `writerId` is the running task that can write to the folder. */
+type Folder = Omit<FolderUse, 'amount'> & { readonly writerId?: string | undefined }
+
+const LOOK_MS = 500
+
+export class DiskGuard {
+  readonly #options: DiskGuardOptions
+  readonly #closed = new AbortController()
+  readonly #lock = new KeyedLock()
+  readonly #meters: readonly Meter[] = [
+    {
+      shares: new DiskShares(10_240 * MIB),
+      read: (path) =>
+        statfs(path).then((fs) => ({ free: fs.bavail * fs.bsize, total: fs.blocks * fs.bsize })),
+      measure: measureDiskUse,
+      format: formatBytes,
+    },
+    {
+      shares: new DiskShares(1_000_000),
+      read: (path) => statfs(path).then((fs) => ({ free: fs.ffree, total: fs.files })),
+      measure: countFiles,
+      format: (amount) => `${amount} files`,
+    },
+  ]
+  /** An image's layer counts if it came after this time. */
+  #roomyAtMs = Date.now()
+  /** Why a scope has no share left, by the name of its token. */
+  #reasons: ReadonlyMap<string, string> = new Map()
+
+  constructor(options: DiskGuardOptions) {
+    this.#options = options
+    void this.#watch()
+  }
+
+  /** Throws SwarmError `resource-exhausted` if the scope has no share left. */
+  async admit(share: string): Promise<void> {
+    if (share === '') return
+    // The first measurement of a volume must come before its task writes.
+    await this.#look(true)
+    const reason = this.#reasons.get(share)
+    if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
+  }
+
+  listWarnings(): readonly string[] {
+    return [...this.#reasons.values()]
+  }
+
+  close(): void {
+    this.#closed.abort()
+  }
+
+  async #watch(): Promise<void> {
+    const { signal } = this.#closed
+    while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false))
+      await this.#look(false)
+  }
+
+  /** A measurement fails if a container is removed meanwhile. The next one makes up for it. */
+  #look(isForced: boolean): Promise<void> {
+    return this.#lock
+      .run('', () => this.#judge(isForced))
+      .catch((error: unknown) =>
+        this.#options.log.debug({ error }, 'the shares of the disk could not be measured'),
+      )
+  }
+
+  async #judge(isForced: boolean): Promise<void> {
+    const { stateDirectory } = this.#options
+    const reasons = new Map<string, string>()
+    let isShort = false
+    for (const meter of this.#meters) {
+      const { shares, read, format } = meter
+      const room = await read(stateDirectory)
+      const isDue = shares.observe(room)
+      if (!shares.isShort(room)) continue
+      isShort = true
+      const writers = isDue || isForced ? await this.#measure(meter) : []
+      const left = await read(stateDirectory)
+      for (const [share, taken] of shares.listExceeded(left))
+        reasons.set(share, describe(share, format(taken), format(left.free)))
+      for (const { share, writerId } of writers) this.#stop(writerId, reasons.get(share))
+    }
+    if (!isShort) this.#roomyAtMs = Date.now()
+    this.#reasons = reasons
+  }
+
+  /** Returns the folders that still grow beyond their scope's share. */
+  async #measure({ shares, read, measure }: Meter): Promise<readonly Folder[]> {
+    const { host, stateDirectory } = this.#options
+    const folders = await this.#listFolders()
+    if (folders.length > 0) await makeRoom(stateDirectory)
+    const { dev } = await stat(stateDirectory)
+    const uses: FolderUse[] = []
+    // A volume with a file system of its own has reserved its room.
+    for (const each of new Map(
+      [...shares.listFolders(), ...folders].map((one) => [one.folder, one]),
+    ).values())
+      if ((await stat(each.folder).catch(ignoreMissing))?.dev === dev)
+        uses.push({ ...each, amount: await measure(host, each.folder) })
+    const grown = shares.record(await read(stateDirectory), uses)
+    return folders.filter(({ folder }) => grown.has(folder))
+  }
+
+  async #listFolders(): Promise<readonly Folder[]> {
+    const { client, store } = this.#options
+    const records = await listRecords(client, [`labels."${SHARE_LABEL}"`])
+    // A volume with options is on another disk, or on a server that may hang.
+    const volumes = (records.length === 0 ? [] : await store.list()).filter(
+      ({ options }) => options.size === 0,
+    )
+    const lists = await Promise.all(
+      records.map(async (record) => {
+        const share = record.labels.get(SHARE_LABEL) ?? ''
+        const writerId = readVolumeUser(record).state === 'started' ? record.id : undefined
+        const { own, layers } = await this.#listContainerFolders(record)
+        return [
+          ...layers.map((folder) => ({ folder, share, isWhole: true })),
+          ...own.map((folder) => ({ folder, share, writerId, isWhole: true })),
+          ...volumes
+            .filter(({ taskIds }) => taskIds.includes(record.id))
+            .map(({ mountpoint }) => ({ folder: mountpoint, share, writerId, isWhole: false })),
+        ]
+      }),
+    )
+    return lists.flat()
+  }
+
+  /** Returns the folders that go with the container, and its image's layers that count. */
+  async #listContainerFolders({
+    id,
+    snapshotter,
+    snapshotKey: key,
+  }: Container): Promise<Readonly<Record<'own' | 'layers', readonly string[]>>> {
+    const { client, host, rootsDirectory } = this.#options
+    const { mounts = [] } =
+      (await client.snapshots.mounts({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)) ??
+      {}
+    const layers: string[] = []
+    for (const folder of listLowerDirs(mounts))
+      if ((await stat(dirname(folder))).mtimeMs > this.#roomyAtMs) layers.push(folder)
+    const root = findUpperDir(mounts) ?? mounts[0]?.source ?? []
+    return {
+      own: [root, join(rootsDirectory, id), join(host.facts.logDirectory, id)].flat(),
+      layers,
+    }
+  }
+
+  /** The next measurement does not wait for a task's last seconds. */
+  #stop(taskId: string | undefined, reason: string | undefined): void {
+    if (taskId === undefined || reason === undefined) return
+    const { log, stop } = this.#options
+    log.warn({ task: taskId, reason }, 'stopping a task')
+    stop(taskId, reason).catch((error: unknown) =>
+      log.warn({ task: taskId, error }, 'a task could not be stopped'),
+    )
+  }
+}
+
+function describe(share: string, taken: string, free: string): string {
+  return `the tasks of the token ${share} have used up their share of the node's disk (${taken} taken, ${free} left): remove stacks or files there, or enlarge the disk`
+}
