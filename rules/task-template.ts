@@ -5,6 +5,7 @@
  * Managers validate them when a service is created or updated, and agents expand them for each
  * task.
  */
+import { SHORT_ID_LENGTH } from '../lib/docker/short-id.ts'
 import { refusal, SwarmError } from '../lib/errors.ts'
 import {
   compileTemplate,
@@ -180,4 +181,9 @@ function contextOf(task: Task, { hostname, platform }: TemplateHost): TemplateOb
     },
     Task: { ID: id, Name: `${name}.${place}.${id}`, Slot: place },
   }
+}
+
+/** Returns the host name of a task's container. `stated` is the one in its spec, without templates. */
+export function getHostname({ id, hostname }: Task, stated: string): string {
+  return stated || hostname || id.slice(0, SHORT_ID_LENGTH)
 }

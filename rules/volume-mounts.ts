@@ -2,7 +2,7 @@
 import { FOLDER_LABEL } from '../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
-import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
+import { emptyContainerSpec, type Mount, type ServiceSpec } from '../proto/gen/specs.ts'
 import { expandContainer } from './task-template.ts'
 import { driverOf, VOLUME_NAME } from './volume-options.ts'
 
@@ -131,4 +131,11 @@ export function mayExpandTo(source: string, name: string): boolean {
 export function listVolumePlugins(spec: Task['spec']): readonly string[] {
   const drivers = spec?.container?.mounts.map(({ volumeOptions }) => driverOf(volumeOptions)) ?? []
   return drivers.filter((driver) => driver !== 'local')
+}
+
+/** Returns the writable mounts whose files outlive a task. */
+export function listWrittenMounts(spec: ServiceSpec | undefined): readonly Mount[] {
+  return (spec?.task?.container?.mounts ?? []).filter(
+    ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
+  )
 }

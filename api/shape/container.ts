@@ -14,7 +14,6 @@ import {
   TASK_LABEL,
   TASK_NAME_LABEL,
 } from '../../lib/docker/labels.ts'
-import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Health, Task } from '../../proto/gen/objects.ts'
@@ -24,7 +23,7 @@ import type { PortConfig } from '../../proto/gen/types.ts'
 import { isTerminal } from '../../proto/task-state.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
-import { expandContainer, type TemplateHost } from '../../rules/task-template.ts'
+import { expandContainer, getHostname, type TemplateHost } from '../../rules/task-template.ts'
 import type { Volume } from '../../rules/volume-options.ts'
 import { driverOf } from '../../rules/volume-options.ts'
 import { healthcheck, healthToJson } from './healthcheck.ts'
@@ -214,7 +213,7 @@ export function containerToJson(
     },
     Mounts: spec.mounts.map((mount) => mountToJson(mount, facts)),
     Config: {
-      Hostname: spec.hostname === '' ? task.id.slice(0, SHORT_ID_LENGTH) : spec.hostname,
+      Hostname: getHostname(task, spec.hostname),
       User: spec.user || (imageConfig?.user ?? ''),
       AttachStdin: false,
       AttachStdout: false,

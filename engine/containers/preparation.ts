@@ -8,7 +8,6 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { throwIfAborted } from '../../lib/io/single-flight.ts'
 import type { Log } from '../../lib/log.ts'
@@ -24,6 +23,7 @@ import { checkPathsKept } from '../../rules/data/image-volumes.ts'
 import { checkExposedPorts, listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { parseSignal } from '../../rules/signal.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { getHostname } from '../../rules/task-template.ts'
 import { type ContainerdClient, ignoreExisting, inNamespace } from '../containerd/client.ts'
 import { findRecord, setLabels } from '../containerd/container-records.ts'
 import { formatImageCheck, IMAGE_CHECK_EXTENSION } from '../containerd/image-check.ts'
@@ -359,7 +359,7 @@ function newNetworkOptions(
   container: ContainerSpec,
   standalone: StandaloneOptions | undefined,
 ): NetworkOptions {
-  const options = { hostname: hostnameOf(task, container), networks: task.networks }
+  const options = { hostname: getHostname(task, container.hostname), networks: task.networks }
   if (standalone === undefined)
     return { ...options, mode: networkMode(task, task.spec ?? emptyTaskSpec) }
   switch (standalone.network) {
@@ -391,10 +391,6 @@ function networkMode(task: Task, { networks }: TaskSpec): NetworkOptions['mode']
     'failed-precondition',
     `network "${missing.target}" cannot be joined: the task has no address on it`,
   )
-}
-
-function hostnameOf(task: Task, container: ContainerSpec): string {
-  return container.hostname === '' ? task.id.slice(0, SHORT_ID_LENGTH) : container.hostname
 }
 
 /**

@@ -27,6 +27,7 @@ export type NewBehaviour =
   | 'private-copies'
   | 'former-values'
   | 'disk-shares'
+  | 'lasting-hostnames'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

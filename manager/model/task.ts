@@ -27,6 +27,7 @@ import { isScoped } from './access/access.ts'
 import { isHeldBack } from './cluster-version.ts'
 import { isScheduled } from './mode.ts'
 import { keepsVolumes } from './mounts/kept-volumes.ts'
+import { getLastingHostname } from './mounts/lasting-hostname.ts'
 
 /**
  * Two timestamps for a task change, in milliseconds. `now` is the cluster time, which the leader
@@ -95,6 +96,9 @@ export function newTask(
     scheduled: isScheduled(service),
     keepsVolumes: keepsVolumes(service.spec) && !isHeldBack(stamp.view, 'kept-mounts'),
     diskShare: isHeldBack(stamp.view, 'disk-shares') ? '' : getDiskShare(stamp.view, service),
+    hostname: isHeldBack(stamp.view, 'lasting-hostnames')
+      ? ''
+      : getLastingHostname(service, origin.slot, origin.after ?? origin.replaces),
     jobIteration: origin.replaces?.scheduled
       ? origin.replaces.jobIteration
       : (service.jobStatus?.iteration ?? 0),

@@ -6,9 +6,10 @@
  */
 
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'
-import type { Mount, ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
+import type { ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import type { CodedMessage } from '../../rules/reasons/codes.ts'
+import { listWrittenMounts } from '../../rules/volume-mounts.ts'
 import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
 import { isHeldBack } from './cluster-version.ts'
@@ -101,13 +102,6 @@ export function choosesOrder(
 ): boolean {
   if (service.stopsFirst || isHeldBack(view, 'start-first')) return false
   return findPreview(view, findStackName(service)) === undefined
-}
-
-/** Returns the writable mounts whose files outlive a task. */
-export function listWrittenMounts(spec: ServiceSpec | undefined): readonly Mount[] {
-  return (spec?.task?.container?.mounts ?? []).filter(
-    ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
-  )
 }
 
 /** Returns what keeps two tasks of a slot apart, however they use their volumes. */

@@ -11,6 +11,7 @@
 
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
+import { listWrittenMounts } from '../../rules/volume-mounts.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { findFolderTie } from '../model/mounts/host-folders.ts'
@@ -18,7 +19,7 @@ import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-
 import { hostPortsOf } from '../model/reservations.ts'
 import { mayShareVolumes } from '../model/succession/shared-volumes.ts'
 import { getState } from '../model/task.ts'
-import { getUpdateConfig, listWrittenMounts } from '../model/update-status.ts'
+import { getUpdateConfig } from '../model/update-status.ts'
 import { findLimitedVolume } from '../model/volumes/databases.ts'
 import { mounterOf } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'

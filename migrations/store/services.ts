@@ -1,22 +1,28 @@
 /**
- * Writes into the services of an older release what they had by default: the order stop-first, and
- * the reach of a swarm with open ports. Every stored copy of a spec gets the same reach. So no task
- * becomes outdated, no stack looks changed, and a rollback restores what ran.
+ * Writes into the services of an older release what they had by default: the order stop-first, the
+ * host name of a single replica, and the reach of a swarm with open ports. Every stored copy of a
+ * spec gets the same reach. So no task becomes outdated, no stack looks changed, and a rollback
+ * restores what ran.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { isHeldBack, keepsOpenPorts } from '../../manager/model/cluster-version.ts'
+import { hasStarted } from '../../manager/model/mounts/host-folders.ts'
+import { getLastingHostname } from '../../manager/model/mounts/lasting-hostname.ts'
+import { compareAge } from '../../manager/model/task.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../proto/gen/specs.ts'
 import { REACHABLE } from '../../rules/swarm-ports.ts'
+import { getHostname } from '../../rules/task-template.ts'
 
 export function migrateServices(view: View): readonly Change[] {
   const wasOpen = isHeldBack(view, 'closed-ports')
   const stopsFirst = isHeldBack(view, 'start-first')
   const changes: Change[] = []
   for (const service of view.services.list()) {
-    const object = { ...(wasOpen ? openService(service) : service), stopsFirst }
+    const keptHostname = service.keptHostname || findUsedHostname(view, service)
+    const object = { ...(wasOpen ? openService(service) : service), stopsFirst, keptHostname }
     if (!isEqual(object, service)) changes.push({ kind: 'update', table: 'services', object })
   }
   if (!wasOpen) return changes
@@ -37,6 +43,16 @@ export function migrateServices(view: View): readonly Change[] {
     if (!isEqual(object, stack)) changes.push({ kind: 'update', table: 'stacks', object })
   }
   return changes
+}
+
+/** Returns the host name of the last task that has run, if the service has one replica and data. */
+function findUsedHostname(view: View, service: Service): string {
+  const last = [...view.tasks.by('service', service.id)]
+    .filter((task) => task.slot === 1 && hasStarted(task))
+    .sort(compareAge)
+    .at(-1)
+  const isNamed = getLastingHostname(service, 1, undefined) !== ''
+  return isNamed && last && !last.spec?.container?.hostname ? getHostname(last, '') : ''
 }
 
 function openService(service: Service): Service {

@@ -35,7 +35,8 @@ const EXEMPT: Readonly<Record<string, string>> = {
     NodeDescription.closedPorts ClosedPort.publishedPort TaskStatus.hostPorts
     ContainerStatus.exposedPorts Activity.listeningPorts Activity.unansweredPorts Listeners.ports`,
   'it applies only inside a container': `PortConfig.targetPort ContainerSpec.hostname
-    ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts`,
+    ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts Task.hostname
+    Service.keptHostname`,
   'it needs a grant': 'ContainerSpec.pidHost ContainerSpec.ipcHost Device.pathOnHost',
   'checkRouterPorts keeps every service from it': `RoutingSpec.httpPort RoutingSpec.httpsPort
     updateRouting.HTTPPort updateRouting.HTTPSPort`,

@@ -14,7 +14,8 @@ export function mayShareVolumes(view: View, service: Service, before: Task): boo
   if (findNamedOrder(service) !== undefined) return false
   if (!choosesOrder(view, service) || findExclusiveUse(service.spec) !== undefined) return false
   const { env = [], hostname = '' } = before.spec?.container ?? {}
-  // A program that knows its slot may keep files for that slot alone.
+  // A program that knows its slot, or keeps its name, may keep files for that slot alone.
+  if (before.hostname !== '') return false
   if ([hostname, ...env].some((text) => text.includes('.Task.Slot'))) return false
   const names = listWritten(before)
   return [...view.tasks.by('node', before.nodeId)].some(

@@ -6,10 +6,11 @@ import { MINUTE_MS } from '../../../lib/clock.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { emptySuccession, type Service, type Task } from '../../../proto/gen/objects.ts'
 import { listDeclaredPorts } from '../../../rules/routes/declared-ports.ts'
+import { listWrittenMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
-import { findCurrentStatus, isRollback, listWrittenMounts } from '../update-status.ts'
+import { findCurrentStatus, isRollback } from '../update-status.ts'
 import { mayShareVolumes } from './shared-volumes.ts'
 
 export const LISTEN_WITHIN_MS: number = 5 * MINUTE_MS
