@@ -1,9 +1,16 @@
 /** Tests that only one task writes to a database's volume, and that no order of events blocks it. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
+import { emptyVolumeRestore } from '../../proto/gen/volumes.ts'
 import { cluster } from '../../test/build.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
-import { VolumeSwarm, volumeMount, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
+import {
+  backupTo,
+  VolumeSwarm,
+  volumeMount,
+  volumeNode,
+  type Wanted,
+} from '../../test/volume-swarm.ts'
 import { OLDEST_VERSION } from '../model/cluster-version.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 
@@ -120,6 +127,31 @@ test('the second replica still waits at a new home that has not reported its fil
 
   expect([swarm.where('db'), swarm.reasons('db')]).toEqual([['n2'], [WAITS]])
 })
+
+test.each([
+  [true, 1],
+  [false, 2],
+])(
+  'a second writer waits for the look at restored files (a database: %s)',
+  (isDatabase, writers) => {
+    const swarm = new VolumeSwarm()
+    const restore = {
+      ...emptyVolumeRestore,
+      sourceName: 'data',
+      destination: backupTo().destination,
+    }
+    swarm.held.add('open')
+    swarm.ask({ kind: 'restore', restore })
+    swarm.createAll({ db: {}, other: {} })
+    swarm.pass(1_000)
+    expect(count(swarm, 'db', 'other').toSorted()).toEqual([0, 1])
+
+    if (isDatabase) reportDatabase(swarm)
+    swarm.release()
+
+    expect([...swarm.running('db'), ...swarm.running('other')]).toHaveLength(writers)
+  },
+)
 
 test.each([1, 2])('a start-first update of %i replicas stops the writer first', (replicas) => {
   const swarm = new VolumeSwarm()

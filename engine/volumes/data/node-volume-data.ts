@@ -418,8 +418,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     if (kind === 'measure' || kind === 'checkpoint' || (kind === 'copy' && epoch === 0 && isListed))
       return
     const reporting = this.#options.store.reportChange()
-    // The managers would find a deleted or adopted copy again in an older list.
-    if (kind === 'tidy' || kind === 'claim') await raceTimeout(reporting, DESCRIBE_WAIT_MS)
+    // In an older list, the managers would find a deleted or adopted copy again, or miss a database.
+    if (kind === 'tidy' || kind === 'claim' || kind === 'open')
+      await raceTimeout(reporting, DESCRIBE_WAIT_MS)
   }
 
   async #withStamp(

@@ -28,6 +28,8 @@ import {
 } from './databases.ts'
 import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
 
+const UNSEEN = 'has new files that may be a database'
+
 /** The tasks that want to write to one volume. */
 type Contest = {
   readonly name: string
@@ -108,7 +110,8 @@ export class Writers {
       const findOfUsers = (volume: SwarmVolume): string => {
         return this.#databases.getOrInsertComputed(name, () => findUsersDatabase(view, volume))
       }
-      this.#limits.set(key, findWriterLimit(view, name, [task, ...others], undefined, findOfUsers))
+      const limit = findWriterLimit(view, name, [task, ...others], undefined, findOfUsers)
+      this.#limits.set(key, limit ?? (hasUnseenFiles(findVolume(view, name)) ? UNSEEN : undefined))
     }
     return this.#limits.get(key)
   }
@@ -118,6 +121,13 @@ export class Writers {
       newContest(this.#view, name, this.#placed),
     )
   }
+}
+
+/** A node looks for a database in new files only when they are in place. A move brings no new ones. */
+function hasUnseenFiles(volume: SwarmVolume | undefined): boolean {
+  const { isOpening, claim, settings, outcomes = [] } = volume ?? {}
+  if (!(isOpening || claim) || settings?.singleWriter === false) return false
+  return ['restore', 'adopt', 'import'].includes(outcomes.at(-1)?.kind ?? '')
 }
 
 /** The task of a node that was down runs on until the managers choose it or its replacement. */
@@ -220,6 +230,7 @@ function newTest(
   return (nodeId) => {
     const isAtHome = isBound(volume, task) || nodeId === volume?.nodeId
     const writer = anywhere ?? byNode.get(nodeId) ?? (isAtHome ? ahead : undefined)
+    if (writer && limit === UNSEEN) return `volume ${name} ${limit}, and its node has yet to look`
     return (
       writer &&
       `volume ${name} ${limit}, and ${nameOfSlot(writer)} is its one writer: ${adviseOnWriters(name)}`
