@@ -86,6 +86,18 @@ describe('a file', () => {
   })
 })
 
+test.each(['/plugins:ro', '/docker-entrypoint-initdb.d'])(
+  'an empty folder is mounted at %s',
+  async (place) => {
+    swarm = await StackSwarm.start()
+    mkdirSync(swarm.pathOf('plugins'))
+
+    expect(await swarm.deploy(fileOf(`./plugins:${place}`))).toMatchObject({ code: 0 })
+
+    expect(mountsOf()).toMatchObject([{ type: 'tmpfs', target: place.replace(':ro', '') }])
+  },
+)
+
 test('a folder is sent with its modes, links and empty parts, but not what other mounts hide', async () => {
   swarm = await StackSwarm.start({
     files: {

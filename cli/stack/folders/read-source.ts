@@ -68,7 +68,7 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
     if (stats.isDirectory()) {
       const names = readdirSync(real).filter((name) => name !== '.git')
       if (names.length === 0) count()
-      if (names.length === 0) emptyFolders.push(path)
+      if (names.length === 0 && path !== '') emptyFolders.push(path)
       for (const inner of names.sort().map((name) => (path === '' ? name : `${path}/${name}`)))
         if (!hidden.has(inner)) visit(inner, [...above, real])
       return true
