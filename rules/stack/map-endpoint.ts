@@ -62,7 +62,14 @@ function toAttachment(
         `networks.${key}.${name}`,
         'has no effect: tasks use a separate interface for outside traffic',
       )
-  const addresses = [textAt(details, 'ipv4_address'), textAt(details, 'ipv6_address')]
+  const network = at(context.project.model, 'networks', key)
+  const hasIpv6 = at(network, 'enable_ipv6') === true || at(network, 'external') === true
+  if (!hasIpv6 && at(details, 'ipv6_address') !== undefined)
+    note(context, `networks.${key}.ipv6_address`, 'has no effect without enable_ipv6')
+  const addresses = [
+    textAt(details, 'ipv4_address'),
+    hasIpv6 ? textAt(details, 'ipv6_address') : '',
+  ]
   const interfaceName = textAt(details, 'interface_name')
   const options = {
     ...objectAt(details, 'driver_opts'),

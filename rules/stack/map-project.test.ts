@@ -337,6 +337,25 @@ test('ignored options of networks and variants of platforms cause notes', () => 
   ])
 })
 
+test.each([
+  ['false', ['172.23.9.0/24'], ['172.23.9.2']],
+  ['true', ['172.23.9.0/24', 'fd00::/64'], ['172.23.9.2', 'fd00::2']],
+])('a network with enable_ipv6: %s gets the subnets %j', (isOn, subnets, addresses) => {
+  const { objects, notes } = map(
+    [
+      'services: { a: { image: x, networks: { n: { ipv4_address: 172.23.9.2, ipv6_address: "fd00::2" } } } }',
+      `networks: { n: { enable_ipv6: ${isOn}, ipam: { config: [{ subnet: 172.23.9.0/24 }, { subnet: "fd00::/64" }] } } }`,
+    ].join('\n'),
+  )
+
+  const listValues = (key: string): unknown[] =>
+    [
+      ...JSON.stringify(objects).matchAll(new RegExp(`"${key}":("[^"]+"|\\[[^\\]]+\\])`, 'g')),
+    ].flatMap(([, json = '']) => JSON.parse(json))
+  expect([listValues('Subnet'), listValues('Addresses')]).toEqual([subnets, addresses])
+  expect(notes).toHaveLength(isOn === 'true' ? 0 : 2)
+})
+
 test('networks, secrets and configs belong to the stack unless they are external', () => {
   const { objects } = map(
     [

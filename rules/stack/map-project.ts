@@ -112,7 +112,13 @@ function mapNetwork(key: string, network: Json, context: StackContext): JsonObje
     throw project.refuse([...path, 'ipam', 'driver'], 'managers choose the addresses themselves')
   if (!isPlugin && at(network, 'ipam', 'options') !== undefined)
     throw project.refuse([...path, 'ipam', 'options'], 'managers choose the addresses themselves')
-  const pools = listAt(network, 'ipam', 'config').map((pool) =>
+  const stated = listAt(network, 'ipam', 'config')
+  const used = stated.filter(
+    (pool) => at(network, 'enable_ipv6') === true || !textAt(pool, 'subnet').includes(':'),
+  )
+  if (used.length < stated.length)
+    note(ownNote, 'ipam', 'has an IPv6 subnet, which has no effect without enable_ipv6')
+  const pools = used.map((pool) =>
     compact({
       Subnet: at(pool, 'subnet'),
       IPRange: at(pool, 'ip_range'),
