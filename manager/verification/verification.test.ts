@@ -16,7 +16,7 @@ import {
   type StackDeploy,
 } from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import type { Revision, Service, Task } from '../../proto/gen/objects.ts'
+import { emptyActivity, type Revision, type Service, type Task } from '../../proto/gen/objects.ts'
 import { emptyMount, emptyServiceDependency, type ServiceSpec } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { type Part, service } from '../../test/build.ts'
@@ -179,6 +179,36 @@ function listProblems(): readonly string[] {
     ({ title }) => title,
   )
 }
+
+describe('a new service that crashes beside a new database', () => {
+  function start(): void {
+    deploy({ web: 'old', app: 'old', db: 'mysql', blog: 'crash' })
+    run(90)
+    expect(read()?.state).toBe('open')
+  }
+
+  test('gets three more tries when the database listens', () => {
+    start()
+
+    for (const task of listRunning().filter((each) => imageOf(each) === 'mysql'))
+      shop.world.report(task.id, 'running', {
+        activity: { ...emptyActivity, listeningPorts: [3306] },
+      })
+
+    run(10)
+    expect(read()?.state).toBe('open')
+    run(30)
+    expect(read()).toMatchObject({ state: 'failed', reason: expect.stringContaining('shop_blog') })
+  })
+
+  test('fails after five minutes if the database never listens', () => {
+    start()
+
+    run(220)
+
+    expect(read()?.state).toBe('failed')
+  })
+})
 
 test('a good version is reported only after 30 s, and the probes then slow down', () => {
   deploy({ web: 'old', app: 'new' })
@@ -707,7 +737,7 @@ describe('the change of one service', () => {
 test('the managers remove a new stack whose atomic deployment fails', () => {
   shop.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })
   deploy({ app: 'crash', db: 'v1' }, { request: { isAtomic: true } })
-  for (let second = 0; second < 60 && read()?.state !== 'failed'; second++) run(1)
+  for (let second = 0; second < 330 && read()?.state !== 'failed'; second++) run(1)
   run(2)
   expect(listTitles()).toEqual(['the deployment of stack shop has failed'])
 

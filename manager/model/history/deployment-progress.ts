@@ -8,9 +8,11 @@ import type { Canary, Service, Stack, Task } from '../../../proto/gen/objects.ts
 import type { Verification } from '../../../proto/gen/verification.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
+import type { View } from '../../store/view.ts'
 import { findRefusal } from '../checkpoints/refusal.ts'
 import { listReachable, stateOf } from '../checkpoints/sets.ts'
 import { isJob, isScheduled } from '../mode.ts'
+import { isDatabasePort } from '../specs/private-ports.ts'
 import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.ts'
 import { awaitsCheckpoint, isWaiting, replacesTasks } from '../start-order.ts'
 import { compareAge, getState } from '../task.ts'
@@ -25,6 +27,8 @@ const SETTLE_MS = 2 * SECOND_MS
 const START_MS = 10 * MINUTE_MS
 /** A new service often crashes once or twice until its database is up. */
 const FAILURES_MAX = 3
+/** A new database may need this long to create its files. Until it listens, no crash of others counts. */
+const DATABASE_MS = 5 * MINUTE_MS
 /** A job without a limit of attempts may fail for this long, because it may wait for its database. */
 const RETRIES_MS = 3 * MINUTE_MS
 /** An atomic deployment waits only this long for a task that reports why it cannot start. */
@@ -181,13 +185,35 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   }
   const runEndMs = run.change === 'deployment' ? getRunEndMs(service, tasks) : 0
   if (now < runEndMs) return { kind: 'busy', text: 'is running', nextMs: runEndMs }
-  const failures = listFailures(at, service, run).length
+  const failures = listFailures(at, service, run)
   const { steadyMs } = gatherEvidence(view, service)
-  if (now >= steadyMs || wanted.length + failures === 0) return DONE
+  if (now >= steadyMs || wanted.length + failures.length === 0) return DONE
   if (steadyMs < Infinity)
     return { ...starting, ...(!reason && { text: 'has only just started' }), nextMs: steadyMs }
-  const isHopeless = wanted.length === 0 || failures >= FAILURES_MAX * wanted.length
-  return isHopeless ? newFailure(at, service, run, 'does not start') : starting
+  const patientMs = run.startedClusterMs + DATABASE_MS
+  const version = now < patientMs ? getListeningVersion(view, service, run) : 0
+  const counted = failures.filter(({ meta }) => (meta?.version ?? 0) >= version)
+  if (wanted.length === 0 || counted.length >= FAILURES_MAX * wanted.length)
+    return newFailure(at, service, run, 'does not start')
+  return version > 0 ? { ...starting, nextMs: patientMs } : starting
+}
+
+/**
+ * Returns a version of the store since which the deployment's other new databases listen. That is
+ * infinite while one does not, and 0 if there is none.
+ */
+function getListeningVersion(view: View, service: Service, run: Verification): number {
+  return [...run.specVersions.keys()]
+    .flatMap((id) => (id === service.id ? [] : (view.services.get(id) ?? [])))
+    .filter(
+      (each) => !isJob(each) && each.updateStatus === undefined && isDatabasePort(each.spec, 0),
+    )
+    .flatMap(({ id }) => [...view.tasks.by('service', id)])
+    .filter(({ desiredState }) => isWanted(desiredState))
+    .map(({ meta, status }) =>
+      status?.activity?.listeningPorts[0] ? (meta?.version ?? 0) : Infinity,
+    )
+    .reduce((latest, version) => Math.max(latest, version), 0)
 }
 
 /** Returns until when the deployment waits for the end of a one-time service. It may have become a server. */
