@@ -538,10 +538,9 @@ export class ContainerdRuntime implements Runtime {
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
       // registry.
       await this.#airgap?.imported(signal)
-      await this.#diskGuard.admit(task.diskShare)
+      this.#diskGuard.admit(task.diskShare)
       await this.#preparation.prepare(task, signal, { onPull })
-      // The task's image and volumes count only now.
-      await this.#diskGuard.admit(task.diskShare)
+      if (task.diskShare !== '') this.#diskGuard.expectFolders()
     })
   }
 

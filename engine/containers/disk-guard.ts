@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatBytes, MIB } from '../../lib/amount.ts'
 import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
-import { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
 import type { Container } from '../../proto/gen/containerd/containers.ts'
@@ -37,6 +37,7 @@ export type DiskGuardOptions = {
 /** A disk can run out of bytes or of files. */
 type Meter = {
   readonly shares: DiskShares
+  readonly walks: Map<string, { amount?: number | undefined; isRunning: boolean }>
   readonly read: (path: string) => Promise<DiskRoom>
   readonly measure: typeof measureDiskUse
   readonly format: (amount: number) => string
@@ -50,10 +51,10 @@ const LOOK_MS = 500
 export class DiskGuard {
   readonly #options: DiskGuardOptions
   readonly #closed = new AbortController()
-  readonly #lock = new KeyedLock()
   readonly #meters: readonly Meter[] = [
     {
       shares: new DiskShares(10_240 * MIB),
+      walks: new Map(),
       read: (path) =>
         statfs(path).then((fs) => ({ free: fs.bavail * fs.bsize, total: fs.blocks * fs.bsize })),
       measure: measureDiskUse,
@@ -61,6 +62,7 @@ export class DiskGuard {
     },
     {
       shares: new DiskShares(1_000_000),
+      walks: new Map(),
       read: (path) => statfs(path).then((fs) => ({ free: fs.ffree, total: fs.files })),
       measure: countFiles,
       format: (amount) => `${amount} files`,
@@ -68,6 +70,7 @@ export class DiskGuard {
   ]
   /** An image's layer counts if it came after this time. */
   #roomyAtMs = Date.now()
+  #hasNewFolders = false
   /** Why a scope has no share left, by the name of its token. */
   #reasons: ReadonlyMap<string, string> = new Map()
 
@@ -77,12 +80,14 @@ export class DiskGuard {
   }
 
   /** Throws SwarmError `resource-exhausted` if the scope has no share left. */
-  async admit(share: string): Promise<void> {
-    if (share === '') return
-    // The first measurement of a volume must come before its task writes.
-    await this.#look(true)
+  admit(share: string): void {
     const reason = this.#reasons.get(share)
     if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
+  }
+
+  /** Says that a task has new folders. A volume should be measured before much is written to it. */
+  expectFolders(): void {
+    this.#hasNewFolders = true
   }
 
   listWarnings(): readonly string[] {
@@ -95,30 +100,29 @@ export class DiskGuard {
 
   async #watch(): Promise<void> {
     const { signal } = this.#closed
+    // A look fails if a container is removed meanwhile. The next one makes up for it.
     while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false))
-      await this.#look(false)
-  }
-
-  /** A measurement fails if a container is removed meanwhile. The next one makes up for it. */
-  #look(isForced: boolean): Promise<void> {
-    return this.#lock
-      .run('', () => this.#judge(isForced))
-      .catch((error: unknown) =>
+      await this.#look().catch((error: unknown) =>
         this.#options.log.debug({ error }, 'the shares of the disk could not be measured'),
       )
   }
 
-  async #judge(isForced: boolean): Promise<void> {
+  async #look(): Promise<void> {
     const { stateDirectory } = this.#options
+    const hasNewFolders = this.#hasNewFolders
     const reasons = new Map<string, string>()
     let isShort = false
+    this.#hasNewFolders = false
     for (const meter of this.#meters) {
-      const { shares, read, format } = meter
+      const { shares, walks, read, format } = meter
       const room = await read(stateDirectory)
       const isDue = shares.observe(room)
-      if (!shares.isShort(room)) continue
+      if (!shares.isShort(room)) {
+        walks.clear()
+        continue
+      }
       isShort = true
-      const writers = isDue || isForced ? await this.#measure(meter) : []
+      const writers = isDue || hasNewFolders ? await this.#measure(meter) : []
       const left = await read(stateDirectory)
       for (const [share, taken] of shares.listExceeded(left))
         reasons.set(share, describe(share, format(taken), format(left.free)))
@@ -129,20 +133,35 @@ export class DiskGuard {
   }
 
   /** Returns the folders that still grow beyond their scope's share. */
-  async #measure({ shares, read, measure }: Meter): Promise<readonly Folder[]> {
-    const { host, stateDirectory } = this.#options
+  async #measure(meter: Meter): Promise<readonly Folder[]> {
+    const { shares, walks, read } = meter
+    const { stateDirectory } = this.#options
     const folders = await this.#listFolders()
     if (folders.length > 0) await makeRoom(stateDirectory)
     const { dev } = await stat(stateDirectory)
+    const all = new Map([...shares.listFolders(), ...folders].map((each) => [each.folder, each]))
     const uses: FolderUse[] = []
-    // A volume with a file system of its own has reserved its room.
-    for (const each of new Map(
-      [...shares.listFolders(), ...folders].map((one) => [one.folder, one]),
-    ).values())
-      if ((await stat(each.folder).catch(ignoreMissing))?.dev === dev)
-        uses.push({ ...each, amount: await measure(host, each.folder) })
+    for (const [folder, each] of all) {
+      // A volume with a file system of its own has reserved its room.
+      const isOnDisk = (await stat(folder).catch(ignoreMissing))?.dev === dev
+      const amount = isOnDisk ? await this.#walk(meter, folder) : undefined
+      if (amount !== undefined) uses.push({ ...each, amount })
+      if (!isOnDisk) walks.delete(folder)
+    }
     const grown = shares.record(await read(stateDirectory), uses)
     return folders.filter(({ folder }) => grown.has(folder))
+  }
+
+  /** Returns the last known amount. A large folder must not delay the look at the others. */
+  async #walk({ walks, measure }: Meter, folder: string): Promise<number | undefined> {
+    const walk = walks.getOrInsert(folder, { isRunning: false })
+    if (walk.isRunning) return walk.amount
+    walk.isRunning = true
+    const walking = measure(this.#options.host, folder)
+      .catch(() => walk.amount)
+      .then((amount) => Object.assign(walk, { amount, isRunning: false }))
+    await raceTimeout(walking, LOOK_MS)
+    return walk.amount
   }
 
   async #listFolders(): Promise<readonly Folder[]> {
