@@ -56,14 +56,23 @@ export class DiskGuard {
       shares: new DiskShares(10_240 * MIB),
       walks: new Map(),
       read: (path) =>
-        statfs(path).then((fs) => ({ free: fs.bavail * fs.bsize, total: fs.blocks * fs.bsize })),
+        statfs(path).then(({ bavail, bfree, blocks, bsize }) => ({
+          free: bavail * bsize,
+          used: (blocks - bfree) * bsize,
+          total: blocks * bsize,
+        })),
       measure: measureDiskUse,
       format: formatBytes,
     },
     {
       shares: new DiskShares(1_000_000),
       walks: new Map(),
-      read: (path) => statfs(path).then((fs) => ({ free: fs.ffree, total: fs.files })),
+      read: (path) =>
+        statfs(path).then(({ ffree, files }) => ({
+          free: ffree,
+          used: files - ffree,
+          total: files,
+        })),
       measure: countFiles,
       format: (amount) => `${amount} files`,
     },
@@ -165,7 +174,7 @@ export class DiskGuard {
   }
 
   async #listFolders(): Promise<readonly Folder[]> {
-    const { client, store } = this.#options
+    const { client, host, store } = this.#options
     const records = await listRecords(client, [`labels."${SHARE_LABEL}"`])
     // A volume with options is on another disk, or on a server that may hang.
     const volumes = (records.length === 0 ? [] : await store.list()).filter(
@@ -179,6 +188,8 @@ export class DiskGuard {
         return [
           ...layers.map((folder) => ({ folder, share, isWhole: true })),
           ...own.map((folder) => ({ folder, share, writerId, isWhole: true })),
+          // Earlier logs do not count, because most tasks have some.
+          { folder: join(host.facts.logDirectory, record.id), share, writerId, isWhole: false },
           ...volumes
             .filter(({ taskIds }) => taskIds.includes(record.id))
             .map(({ mountpoint }) => ({ folder: mountpoint, share, writerId, isWhole: false })),
@@ -194,7 +205,7 @@ export class DiskGuard {
     snapshotter,
     snapshotKey: key,
   }: Container): Promise<Readonly<Record<'own' | 'layers', readonly string[]>>> {
-    const { client, host, rootsDirectory } = this.#options
+    const { client, rootsDirectory } = this.#options
     const { mounts = [] } =
       (await client.snapshots.mounts({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)) ??
       {}
@@ -203,7 +214,7 @@ export class DiskGuard {
       if ((await stat(dirname(folder))).mtimeMs > this.#roomyAtMs) layers.push(folder)
     const root = findUpperDir(mounts) ?? mounts[0]?.source ?? []
     return {
-      own: [root, join(rootsDirectory, id), join(host.facts.logDirectory, id)].flat(),
+      own: [root, join(rootsDirectory, id)].flat(),
       layers,
     }
   }

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { DiskShares, type FolderUse } from './disk-shares.ts'
 
-const room = (free: number, total = 10_000) => ({ free, total })
+const room = (free: number, total = 10_000) => ({ free, total, used: total - free })
 /** The name of a folder begins with that of its token. */
 const uses = (amounts: Record<string, number>, isWhole = false): FolderUse[] =>
   Object.entries(amounts).map(([folder, amount]) => ({
@@ -27,6 +27,13 @@ test('a disk is measured only while it is short of room, and changes', () => {
   expect(shares.observe(room(999))).toBe(true)
   shares.record(room(999), [])
   expect([990, 979].map((free) => shares.observe(room(free)))).toEqual([false, true])
+})
+
+test('a disk is measured while root writes to its reserve', () => {
+  const shares = new DiskShares(5_000)
+  shares.record({ ...room(0), used: 9_500 }, [])
+
+  expect(shares.observe({ ...room(0), used: 9_600 })).toBe(true)
 })
 
 test('the writers of a scope stop at half of the room, and a larger neighbour goes on', () => {

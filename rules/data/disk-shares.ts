@@ -14,7 +14,8 @@ export type FolderUse = {
   readonly isWhole: boolean
 }
 
-export type DiskRoom = { readonly free: number; readonly total: number }
+/** `free` leaves out what the file system reserves for root, so `used` can grow while it is 0. */
+export type DiskRoom = Readonly<Record<'free' | 'used' | 'total', number>>
 
 /** The disk is measured again when this part of the shared room has changed. */
 const STEP_RATIO = 1 / 50
@@ -24,7 +25,7 @@ const WRITER_RATIO = 1 / 100
 export class DiskShares {
   readonly #sharedMax: number
   readonly #folders = new Map<string, FolderUse & { readonly first: number }>()
-  #measuredFree: number | undefined
+  #measuredUse: number | undefined
 
   /** A tenth of the disk is shared, but no more than `sharedMax`. */
   constructor(sharedMax: number) {
@@ -38,11 +39,11 @@ export class DiskShares {
   /** Returns whether the folders should be measured. With enough room, it forgets what they took. */
   observe(room: DiskRoom): boolean {
     if (this.isShort(room)) {
-      const change = Math.abs(room.free - (this.#measuredFree ?? Number.POSITIVE_INFINITY))
+      const change = Math.abs(room.used - (this.#measuredUse ?? Number.POSITIVE_INFINITY))
       return change >= this.#getShared(room) * STEP_RATIO
     }
     this.#folders.clear()
-    this.#measuredFree = undefined
+    this.#measuredUse = undefined
     return false
   }
 
@@ -57,7 +58,7 @@ export class DiskShares {
     const least = this.#getShared(room) * STEP_RATIO * WRITER_RATIO
     const grown: FolderUse[] = []
     this.#folders.clear()
-    this.#measuredFree = room.free
+    this.#measuredUse = room.used
     for (const use of uses) {
       const known = before.get(use.folder)
       const first = use.isWhole ? 0 : Math.min(known?.first ?? use.amount, use.amount)
