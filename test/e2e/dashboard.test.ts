@@ -179,7 +179,7 @@ test.each([
 
   await visit('nodes', opened)
 
-  await opened.getByRole('main').getByText(text).first().waitFor()
+  await opened.locator('main h1, main [role=alert]').filter({ hasText: text }).waitFor()
 })
 
 test('a user finds out why services are not running', async () => {

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { readSpace } from '../../engine/volumes/commands.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
@@ -188,6 +188,30 @@ test('the oldest regular checkpoint gives way to other files and is reported, an
   expect(await readCopy(a, THIRD)).toBe(sums)
   await order(a, { step: 'tidy', dropIds: [FIRST, THIRD] })
   expect(a.list('checkpoints/*')).toEqual([])
+})
+
+test('a small checkpoint of a deployment is made on a tight disk, and outlasts a full one', async () => {
+  const a = new VolumeNode('a', { disk: 'ext4', reserveBytes: 400 * MIB })
+  await a.run({ kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsBlockFile: true })
+  await a.open(1)
+  a.sh('dd if=/dev/urandom of=file bs=1M count=20')
+  await take(a, FIRST)
+  const lost: string[] = []
+  a.data.watchFindings((_id, { lostCheckpointIds }) => lost.push(...lostCheckpointIds))
+  onTestFinished(() => void sh(a.directory, 'rm -f filler*'))
+  const leave = async (name: string, bytes: number): Promise<unknown> =>
+    sh(a.directory, `fallocate -l ${(await readSpace(a.directory)).freeBytes - bytes} ${name}`)
+  await order(a, { step: 'tidy', keptIds: [FIRST] })
+  await leave('filler', 150 * MIB)
+
+  for (const step of ['prepare', 'hold', 'save'] as const) {
+    const asked = { step, checkpointId: SECOND, isAlone: true, keptIds: [FIRST, SECOND] }
+    expect(await order(a, asked)).toMatchObject({ error: '' })
+  }
+  await leave('filler-2', 2 * MIB)
+
+  // Nothing reports a look at the disk that deletes nothing, and there is one each second.
+  await expect(vi.waitFor(() => expect(lost).not.toEqual([]), 3_000)).rejects.toThrow()
 })
 
 test('a node gets a checkpoint only if the managers have named it', async () => {

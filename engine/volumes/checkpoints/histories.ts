@@ -25,7 +25,8 @@ export type HistoriesOptions = {
 /**
  * - `first` takes only free room: a copy that may not fit must not cost the other volumes theirs.
  * - `next` deletes older regular checkpoints.
- * - `kept` is for one that gives way last, and also deletes older ones of that kind.
+ * - `kept` is for one that gives way last, and also deletes older ones of that kind. It leaves only a
+ *   quarter of the reserve, because a neighbour within its share of the disk must not block a deployment.
  * - `urgent` is like `kept`, but is for a rewind, and may also use most of the reserve.
  */
 export type Need = 'first' | 'next' | 'kept' | 'urgent'
@@ -33,6 +34,8 @@ export type Need = 'first' | 'next' | 'kept' | 'urgent'
 const RESERVE_RATIO = 0.15
 const RESERVE_BYTES_MAX = 10_240 * MIB
 const URGENT_RESERVE_BYTES = 256 * MIB
+/** With less room than this, a full disk is still full. */
+const RELIEF_BYTES = 128 * MIB
 const CHECK_MS = 1_000
 
 export class Histories {
@@ -74,8 +77,13 @@ export class Histories {
   async provideRoom(bytes: number, need: Need): Promise<void> {
     const { directory } = this.#options
     const reserveBytes = await this.#readReserve()
-    const wanted =
-      bytes + (need === 'urgent' ? Math.min(reserveBytes, URGENT_RESERVE_BYTES) : reserveBytes)
+    const leftBytes = {
+      first: reserveBytes,
+      next: reserveBytes,
+      kept: reserveBytes / 4,
+      urgent: Math.min(reserveBytes / 4, URGENT_RESERVE_BYTES),
+    }
+    const wanted = bytes + leftBytes[need]
     if (need !== 'first') await this.#evict(wanted, need === 'next' ? 'regular' : 'older')
     const { freeBytes } = await readSpace(directory)
     if (freeBytes < wanted)
@@ -108,7 +116,7 @@ export class Histories {
     try {
       const reserveBytes = await this.#readReserve()
       await this.#evict(reserveBytes, 'regular', () => 0)
-      await this.#evict(reserveBytes / 2, 'all', (freeBytes) => freeBytes)
+      await this.#evict(reserveBytes / 2, 'all', (freeBytes) => Math.max(freeBytes, RELIEF_BYTES))
     } catch (error) {
       this.#options.log.warn({ error }, 'could not delete checkpoints for lack of room')
     }
