@@ -161,10 +161,12 @@ describe.each(['none', 'on-failure'] as const)(
     })
 
     test.each([
-      [true, []],
-      [false, ['v1']],
-    ])('comes back after its removal only if it had not finished (%s)', (isDone, runs) => {
-      const swarm = isDone ? open() : new CheckpointSwarm().protect().open(services)
+      ['has finished', []],
+      ['may be in its first run', []],
+      ['listens', ['v1']],
+    ])('comes back after its removal only as a server (it %s)', (state, runs) => {
+      const swarm = state === 'has finished' ? open() : new CheckpointSwarm().protect().open(services)
+      if (state === 'listens') swarm.listen('shop_migrate')
       swarm.deploy('v2', { web: services.web })
       swarm.pass(MINUTE_MS)
 
