@@ -165,7 +165,8 @@ describe.each(['none', 'on-failure'] as const)(
       ['may be in its first run', []],
       ['listens', ['v1']],
     ])('comes back after its removal only as a server (it %s)', (state, runs) => {
-      const swarm = state === 'has finished' ? open() : new CheckpointSwarm().protect().open(services)
+      const swarm =
+        state === 'has finished' ? open() : new CheckpointSwarm().protect().open(services)
       if (state === 'listens') swarm.listen('shop_migrate')
       swarm.deploy('v2', { web: services.web })
       swarm.pass(MINUTE_MS)

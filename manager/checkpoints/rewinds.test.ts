@@ -1,17 +1,20 @@
 /** Tests how a stack or a volume goes back to an earlier point, whatever happens meanwhile. */
 import { describe, expect, test } from 'vitest'
-import { defined } from '../../lib/assert.ts'
+import { assert, defined } from '../../lib/assert.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { newSeededRandom } from '../../lib/random.ts'
 import { emptyToken } from '../../proto/gen/access.ts'
-import type { RewindPhase } from '../../proto/gen/checkpoints.ts'
+import { emptyRewind, type RewindPhase } from '../../proto/gen/checkpoints.ts'
 import { emptyCaller } from '../../proto/gen/control.ts'
 import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeOrder } from '../../proto/gen/volumes.ts'
 import { node } from '../../test/build.ts'
 import { CheckpointSwarm, type Services, toRequest } from '../../test/checkpoint-swarm.ts'
 import type { Wanted } from '../../test/volume-swarm.ts'
+import { withState } from '../model/checkpoints/sets.ts'
 import { getOutlook } from '../model/volumes/outlook.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { advanceRounds, withWish } from './rounds.ts'
 
 const WEB = { mounts: [], replicas: 3 }
 const SHOP: Services = { db: {}, web: WEB }
@@ -458,4 +461,20 @@ test('only the checkpoint that undoes a rewind waits for tasks that the managers
 
   const prepared = swarm.answered.filter(({ checkpoint }) => checkpoint?.step === 'prepare')
   expect(prepared.map(({ checkpoint }) => checkpoint?.awaitsStops)).toEqual([false, true])
+})
+
+test('the checkpoint of a rewind does not wait for a deployment that waits for the rewind', () => {
+  const swarm = new CheckpointSwarm().protect().open({ db: { mounts: ['data', 'wal'] } })
+  const { view, now, wallMs } = swarm
+  const moment = { view, now, wallMs, random: newSeededRandom(1) }
+  const rewind = { ...emptyRewind, phase: 'saving' } as const
+  const [data, wal] = ['data', 'wal'].map((name) =>
+    withWish(withState(swarm.volume(name), { rewind }), 'deployment', moment, { isRequired: true }),
+  )
+  assert(data !== undefined && wal !== undefined, 'there are two volumes')
+
+  const [saving, waiting] = advanceRounds(moment, [withWish(data, 'rewind', moment), wal])
+
+  expect(saving?.checkpoints?.round?.point?.cause).toBe('rewind')
+  expect(waiting).toEqual(wal)
 })

@@ -357,7 +357,11 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
           (wish?.isRequired && operation && operation.kind !== 'backup')))
     return findObstacle(view, volume) ?? (isBusy ? 'it was busy' : undefined)
   }
-  const wished = volumes.filter((volume) => stateOf(volume).wish !== undefined)
+  const isForSave = (volume: SwarmVolume): boolean => stateOf(volume).wish?.cause === 'rewind'
+  // The other wishes wait for the end of a rewind, so its own must not wait for them.
+  const isLater = (volume: SwarmVolume): boolean =>
+    isRewinding(volume) && !isForSave(volume) && volumes.some(isForSave)
+  const wished = volumes.filter((volume) => stateOf(volume).wish !== undefined && !isLater(volume))
   const mayWait = (volume: SwarmVolume): boolean =>
     now < (stateOf(volume).wish?.sinceMs ?? 0) + getPatienceMs(view, volume) &&
     (!isHomeLost(view, volume) ||
@@ -367,7 +371,7 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
   const commonId = newCheckpointId(moment.wallMs, moment.random)
   return volumes.map((stored) => {
     const { wish } = stateOf(stored)
-    if (wish === undefined) return stored
+    if (wish === undefined || isLater(stored)) return stored
     const volume = withState(stored, { wish: undefined })
     const id = wish.pointId || commonId
     const earlier = volumes.filter((each) => each !== stored && hasBegun(each, id))
