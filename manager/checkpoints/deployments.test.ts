@@ -162,7 +162,8 @@ describe.each(['none', 'on-failure'] as const)(
 
     test.each([
       ['has finished', []],
-      ['may be in its first run', []],
+      // A program that is restarted after a failure may well be a server.
+      ['may be in its first run', condition === 'none' ? [] : ['v1']],
       ['listens', ['v1']],
     ])('comes back after its removal only as a server (it %s)', (state, runs) => {
       const swarm =
