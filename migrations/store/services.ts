@@ -7,7 +7,9 @@
 import { isEqual } from '../../lib/equal.ts'
 import { isHeldBack, keepsOpenPorts } from '../../manager/model/cluster-version.ts'
 import { hasStarted } from '../../manager/model/mounts/host-folders.ts'
+import { keepsVolumes } from '../../manager/model/mounts/kept-volumes.ts'
 import { getLastingHostname } from '../../manager/model/mounts/lasting-hostname.ts'
+import { listAnonymousPaths } from '../../manager/model/mounts/unkept-data.ts'
 import { compareAge } from '../../manager/model/task.ts'
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -51,8 +53,10 @@ function findUsedHostname(view: View, service: Service): string {
     .filter((task) => task.slot === 1 && hasStarted(task))
     .sort(compareAge)
     .at(-1)
-  const isNamed = getLastingHostname(service, 1, undefined) !== ''
-  return isNamed && last && !last.spec?.container?.hostname ? getHostname(last, '') : ''
+  if (last === undefined || last.spec?.container?.hostname) return ''
+  // An image's `VOLUME` becomes a mount only with the next task.
+  const willMount = keepsVolumes(service.spec) && listAnonymousPaths(last).length > 0
+  return willMount || getLastingHostname(service, 1, undefined) ? getHostname(last, '') : ''
 }
 
 function openService(service: Service): Service {

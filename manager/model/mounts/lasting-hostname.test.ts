@@ -57,14 +57,25 @@ test.each<[string, Wanted]>([
   expect(getLastingHostname({ ...service(), spec: specOf('mq', wanted) }, 1, undefined)).toBe('')
 })
 
-test('an upgrade keeps the name of the last task that has run', () => {
-  const mq = { ...service({ id: 'mq' }), spec: specOf('mq') }
+test.each<[string, Wanted, string[]]>([
+  ['a named volume', {}, []],
+  ["an image's volume", { mounts: [] }, ['/data']],
+])('an upgrade keeps the name of the last task that has run with %s', (_, wanted, imageVolumes) => {
+  const mq = { ...service({ id: 'mq' }), spec: specOf('mq', wanted) }
+  const status = { container: { imageVolumes } }
   const tasks = ['older', 'ran-last-of-all', 'waiting'].map((id, at) =>
-    task({ id, serviceId: 'mq', slot: 1, createdClusterMs: at, runningClusterMs: at < 2 ? 1 : 0 }),
+    task({
+      id,
+      status: at < 2 ? status : {},
+      serviceId: 'mq',
+      slot: 1,
+      createdClusterMs: at,
+      runningClusterMs: at < 2 ? 1 : 0,
+    }),
   )
 
   const [change] = migrateServices(storeWith({ services: [mq], tasks }).view())
 
   const upgraded = change?.table === 'services' && change.kind === 'update' ? change.object : mq
-  expect(getLastingHostname(upgraded, 1, undefined)).toBe('ran-last-of-')
+  expect(getLastingHostname({ ...upgraded, spec: specOf('mq') }, 1, undefined)).toBe('ran-last-of-')
 })
