@@ -78,7 +78,7 @@ async function confirm(verb: string, text: string | RegExp, name: string): Promi
   await expect.poll(() => dialog.innerText(), { timeout: 30_000 }).toMatch(text)
   await look(name)
   await button(verb, dialog).click()
-  await dialog.waitFor({ state: 'detached' })
+  await dialog.filter({ hasText: text }).waitFor({ state: 'detached' })
 }
 
 beforeAll(async () => {
@@ -134,6 +134,7 @@ test('an entry opens as a preview, with the code and the data of its time', LONG
   await page.getByText("before_data would get production's data uncleaned").waitFor()
   await page.getByLabel('Copy volumes that no job cleans').check()
   await confirm('Open the preview', 'volume before_data gets a copy', 'preview')
+  await confirm('Close', 'Copy the password now', 'preview-password')
 
   await page.getByText('Its data is from shop').waitFor()
   await expectRows('before', 'one\n')
