@@ -54,6 +54,13 @@ test('a scope that has written little goes on when somebody else fills the disk'
   expect(shares.record(room(0), uses({ shop_db: 8_200 })).size).toBe(0)
 })
 
+test('a volume that is emptied and filled again counts only with its growth', () => {
+  const shares = start({ shop_db: 8_000 })
+  shares.record(room(900), uses({ shop_db: 0 }))
+
+  expect(shares.record(room(400), uses({ shop_db: 8_010 })).size).toBe(0)
+})
+
 test('a container counts with all that it has written, and a volume that arrives does not', () => {
   const found = [...uses({ pr_root: 600 }, true), ...uses({ shop_db: 600 })]
 

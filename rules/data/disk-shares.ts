@@ -61,7 +61,7 @@ export class DiskShares {
     this.#measuredUse = room.used
     for (const use of uses) {
       const known = before.get(use.folder)
-      const first = use.isWhole ? 0 : Math.min(known?.first ?? use.amount, use.amount)
+      const first = use.isWhole ? 0 : (known?.first ?? use.amount)
       this.#folders.set(use.folder, { ...use, first })
       if (use.amount - (known?.amount ?? first) >= least) grown.push(use)
     }
@@ -73,7 +73,7 @@ export class DiskShares {
   listExceeded(room: DiskRoom): ReadonlyMap<string, number> {
     const taken = new Map<string, number>()
     for (const { share, amount, first } of this.#folders.values())
-      taken.set(share, (taken.get(share) ?? 0) + amount - first)
+      taken.set(share, (taken.get(share) ?? 0) + Math.max(0, amount - first))
     // When somebody else fills the disk, a scope that has written little must go on running.
     const allowed = Math.max(room.free, this.#getShared(room) / 4)
     const isNearlyFull = room.free < this.#getShared(room) / 2

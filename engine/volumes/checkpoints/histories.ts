@@ -34,7 +34,7 @@ export type Need = 'first' | 'next' | 'kept' | 'urgent'
 const RESERVE_RATIO = 0.15
 const RESERVE_BYTES_MAX = 10_240 * MIB
 const URGENT_RESERVE_BYTES = 256 * MIB
-/** With less room than this, a full disk is still full. */
+/** Freeing less than this does not help a full disk, so the checkpoints that matter stay. */
 const RELIEF_BYTES = 128 * MIB
 const CHECK_MS = 1_000
 
