@@ -6,6 +6,7 @@ import {
   findGrownBytes,
   getAskedBytes,
   getGrowingBytes,
+  getRoomOf,
   hasGrown,
   isDueToGrow,
 } from '../model/volumes/size.ts'
@@ -14,6 +15,10 @@ import type { Step } from './step.ts'
 
 export const growIfDue: Step = ({ view }, volume) => {
   const { production, operation, usage } = volume
+  if (production && usage && lacksRoomForCopy(view, volume))
+    return {
+      volumes: [{ ...volume, production: { ...production, sizeBytes: usage.capacityBytes } }],
+    }
   // Nothing is measured during a backup, so the home's word must do.
   const hasItsSize = hasGrown(volume) || (canSnapshot(volume) && usage?.measuredWallMs === 0)
   const isDue =
@@ -23,6 +28,13 @@ export const growIfDue: Step = ({ view }, volume) => {
   const sizeBytes = isDue ? findGrownBytes(view, volume) : undefined
   if (production === undefined || sizeBytes === undefined) return {}
   return { volumes: [{ ...volume, production: { ...production, sizeBytes } }] }
+}
+
+/** A file system that cannot grow in place is copied. Others may have taken the room for that meanwhile. */
+function lacksRoomForCopy(view: View, volume: SwarmVolume): boolean {
+  const { operation, usage, nodeId } = volume
+  const isPending = operation === undefined && usage?.isSizeFixed === true && !hasGrown(volume)
+  return isPending && getRoomOf(view.nodes.get(nodeId)) < getGrowingBytes(volume)
 }
 
 /** A backup can take hours. Only one that is a deployment's way back goes before a growth. */

@@ -384,6 +384,25 @@ test.each<[string, (swarm: Swarm, mirrorId: string) => void]>([
   expect([swarm.running('db').length, swarm.volume().usage?.capacityBytes]).toEqual([1, 2 * GIB])
 })
 
+test('a growth by a copy does not begin if its room has gone since it was decided', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const { nodeId, epoch } = swarm.volume()
+  swarm.held.add('measure')
+  swarm.fill(900 * MIB)
+  swarm.finish(nodeId, defined(swarm.orders(nodeId).orders[0], 'the home measures'))
+  swarm.pass(1_000)
+  expect(getAskedBytes(swarm.volume())).toBe(2 * GIB)
+
+  swarm.isSizeFixed = true
+  swarm.put(volumeNode(nodeId, { ...FIT, roomBytes: GIB }))
+  swarm.release()
+  swarm.pass(10 * MINUTE_MS)
+
+  expect([swarm.volume().epoch, getAskedBytes(swarm.volume())]).toEqual([epoch, GIB])
+})
+
 test('the secrets of the backups cannot be removed, and a wrong destination changes nothing', () => {
   const swarm = new Swarm(FIT)
   expect(() => swarm.turnOn('s3:host/bucket')).toThrow('needs its keys')
