@@ -80,7 +80,7 @@ import { findTaskFolder, listVolumeUsers } from '../volumes/volume-users.ts'
 import { ContainerVolumes } from '../volumes/volumes.ts'
 import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
-import { DiskGuard } from './disk-guard.ts'
+import { DiskGuard } from './disk-shares/guard.ts'
 import { ExecProcesses } from './exec-processes.ts'
 import { Execs } from './execs.ts'
 import { ContainerPorts, checkOwnNetwork } from './forward/task-ports.ts'
@@ -538,9 +538,9 @@ export class ContainerdRuntime implements Runtime {
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
       // registry.
       await this.#airgap?.imported(signal)
-      this.#diskGuard.admit(task.diskShare)
-      await this.#preparation.prepare(task, signal, { onPull })
-      if (task.diskShare !== '') this.#diskGuard.expectFolders()
+      await this.#diskGuard.admit(task.diskShare, () =>
+        this.#preparation.prepare(task, signal, { onPull }),
+      )
     })
   }
 

@@ -5,9 +5,9 @@ import { DiskShares, type FolderUse } from './disk-shares.ts'
 const room = (free: number, total = 10_000) => ({ free, total, used: total - free })
 /** The name of a folder begins with that of its token. */
 const uses = (amounts: Record<string, number>, isWhole = false): FolderUse[] =>
-  Object.entries(amounts).map(([folder, amount]) => ({
-    folder,
-    share: folder.replace(/_.*/, ''),
+  Object.entries(amounts).map(([id, amount]) => ({
+    id,
+    share: id.replace(/_.*/, ''),
     amount,
     isWhole,
   }))
@@ -59,6 +59,13 @@ test('a volume that is emptied and filled again counts only with its growth', ()
   shares.record(room(900), uses({ shop_db: 0 }))
 
   expect(shares.record(room(400), uses({ shop_db: 8_010 })).size).toBe(0)
+})
+
+test('a volume that has filled the disk at once counts from its baseline', () => {
+  const shares = new DiskShares(5_000)
+  shares.baselines.set('shop_db', 6_000).set('pr_db', 0)
+
+  expect([...shares.record(room(0), uses({ shop_db: 6_001, pr_db: 3_000 }))]).toEqual(['pr_db'])
 })
 
 test('a container counts with all that it has written, and a volume that arrives does not', () => {

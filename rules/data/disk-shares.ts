@@ -1,16 +1,17 @@
 /**
  * Divides the last part of a node's disk among the tokens with a scope (docs/access.md). A scope may
- * take half of what others leave of it. Nothing is measured while more than this part is free.
- * `engine/containers/disk-guard.ts` measures the folders, and stops the tasks.
+ * take half of what others leave of it. A folder's **baseline** is its size before that part was
+ * reached, and only its growth since then counts. `engine/containers/disk-shares` measures the folders.
  */
 
 /** A folder that a scope's tasks write or need. Its amount is in bytes or in files. */
 export type FolderUse = {
-  readonly folder: string
+  /** Names the folder. It changes if a restore or a move puts another folder in its place. */
+  readonly id: string
   /** The name of the token. */
   readonly share: string
   readonly amount: number
-  /** Whether all of it counts. Otherwise only its growth since the first measurement does. */
+  /** Whether all of it counts. Otherwise its first measurement is its baseline, if it has none. */
   readonly isWhole: boolean
 }
 
@@ -23,8 +24,11 @@ const STEP_RATIO = 1 / 50
 const WRITER_RATIO = 1 / 100
 
 export class DiskShares {
+  /** The caller renews these while the disk has room, and keeps them through a restart. */
+  readonly baselines: Map<string, number> = new Map()
   readonly #sharedMax: number
-  readonly #folders = new Map<string, FolderUse & { readonly first: number }>()
+  /** What each folder had taken at the last measurement. */
+  #taken: ReadonlyMap<string, FolderUse> = new Map()
   #measuredUse: number | undefined
 
   /** A tenth of the disk is shared, but no more than `sharedMax`. */
@@ -42,38 +46,32 @@ export class DiskShares {
       const change = Math.abs(room.used - (this.#measuredUse ?? Number.POSITIVE_INFINITY))
       return change >= this.#getShared(room) * STEP_RATIO
     }
-    this.#folders.clear()
+    this.#taken = new Map()
     this.#measuredUse = undefined
     return false
   }
 
-  /** A volume still counts when its tasks are gone, so the caller measures these folders again. */
-  listFolders(): readonly FolderUse[] {
-    return [...this.#folders.values()]
-  }
-
-  /** Takes a measurement. Returns the folders that still grow, although their scope has no share left. */
+  /** Takes a measurement. Returns the ids of the folders that still grow beyond their scope's share. */
   record(room: DiskRoom, uses: readonly FolderUse[]): ReadonlySet<string> {
-    const before = new Map(this.#folders)
     const least = this.#getShared(room) * STEP_RATIO * WRITER_RATIO
-    const grown: FolderUse[] = []
-    this.#folders.clear()
+    const taken = uses.map((use) => {
+      const baseline = use.isWhole ? 0 : this.baselines.getOrInsert(use.id, use.amount)
+      return { ...use, amount: Math.max(0, use.amount - baseline) }
+    })
+    const grown = taken.filter(
+      ({ id, amount }) => amount - (this.#taken.get(id)?.amount ?? 0) >= least,
+    )
+    this.#taken = new Map(taken.map((use) => [use.id, use]))
     this.#measuredUse = room.used
-    for (const use of uses) {
-      const known = before.get(use.folder)
-      const first = use.isWhole ? 0 : (known?.first ?? use.amount)
-      this.#folders.set(use.folder, { ...use, first })
-      if (use.amount - (known?.amount ?? first) >= least) grown.push(use)
-    }
     const exceeded = this.listExceeded(room)
-    return new Set(grown.filter(({ share }) => exceeded.has(share)).map(({ folder }) => folder))
+    return new Set(grown.filter(({ share }) => exceeded.has(share)).map(({ id }) => id))
   }
 
   /** Returns the scopes that have taken more than is free, each with the amount that it has taken. */
   listExceeded(room: DiskRoom): ReadonlyMap<string, number> {
     const taken = new Map<string, number>()
-    for (const { share, amount, first } of this.#folders.values())
-      taken.set(share, (taken.get(share) ?? 0) + Math.max(0, amount - first))
+    for (const { share, amount } of this.#taken.values())
+      taken.set(share, (taken.get(share) ?? 0) + amount)
     // When somebody else fills the disk, a scope that has written little must go on running.
     const allowed = Math.max(room.free, this.#getShared(room) / 4)
     const isNearlyFull = room.free < this.#getShared(room) / 2

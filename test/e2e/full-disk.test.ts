@@ -3,7 +3,7 @@
  * cannot fill it. The swarm has only this one node, so it must recover without other managers.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { readFileSync, rmSync, statfsSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
@@ -109,8 +109,9 @@ test.each([
     /TSWTKN\S+/.exec(await admin('token create previews --role deploy --stack pr')) ?? []
   const filler = join(host.stateDirectory, 'filler')
   const readFree = (): number => statfsSync(host.stateDirectory).bavail * 4_096
-  // The last 205 MiB of this disk are shared.
-  execFileSync('fallocate', ['--length', String(readFree() - 230 * MIB), filler])
+  // The last 205 MiB of this disk are shared, and the ballast comes with the first task.
+  const leftMib = existsSync(join(host.stateDirectory, 'ballast')) ? 230 : 230 + 51
+  execFileSync('fallocate', ['--length', String(readFree() - leftMib * MIB), filler])
   const script = `trap exit TERM; while head -c 1048576 /dev/zero >>${path}; do sleep 0.1; done`
   const create = `service create -d --name pr_app --label ${STACK_LABEL}=pr ${mount} ${IMAGE} sh -c`
 
@@ -130,6 +131,36 @@ test.each([
   await cluster.untilRunning(host, 'pr_app', 1)
   await admin('service rm pr_app')
   await admin('token rm previews')
+})
+
+test('a token that fills the disk at once gets no new share by a restart, and its service can be removed', async () => {
+  const admin = (line: string): Promise<string> => mustTsswarm(host, ...line.split(' '))
+  const [TSSWARM_TOKEN = ''] =
+    /TSWTKN\S+/.exec(await admin('token create quick --role deploy --stack pr')) ?? []
+  const readFree = (): number => statfsSync(host.stateDirectory).bavail * 4_096
+  const take = 'fallocate -l $(($(stat -f -c %a /data) * 4096 - 1048576)) /data/$$-$RANDOM'
+  const create = `service create -d --name pr_quick --label ${STACK_LABEL}=pr --mount source=pr_quick,target=/data ${IMAGE} sh -c`
+  const expectRejected = (count: number): Promise<void> =>
+    vi.waitFor(async () => {
+      const tasks = await admin('service ps --no-trunc pr_quick')
+      expect(
+        tasks.split(/Rejected.*the token quick have used up/).length - 1,
+        tasks,
+      ).toBeGreaterThan(count)
+      expect(readFree()).toBeGreaterThan(40 * MIB)
+    }, SLOW)
+
+  await tsswarm(host, [...create.split(' '), `${take}; exec sleep 1d`], { TSSWARM_TOKEN })
+  await expectRejected(0)
+  await cluster.end(host, 'SIGKILL')
+  await cluster.start(host)
+
+  await vi.waitFor(async () => {
+    expect((await tsswarm(host, ['doctor'])).stdout).toContain('the token quick have used up')
+  }, SLOW)
+  await expectRejected(1)
+  await admin('service rm pr_quick')
+  await vi.waitFor(() => admin('volume rm pr_quick'), SLOW)
 })
 
 test('production settings say that a disk has no room for a copy, and the task runs without one', async () => {

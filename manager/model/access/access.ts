@@ -282,7 +282,10 @@ export function checkMay(caller: ApiCaller, permission: Permission, labels?: Lab
   if (holds(caller, permission))
     throw newDenial(caller, `may only change objects with ${formatScope(caller)}`)
   if (isScoped(caller) && NEEDS_NO_SCOPE.test(permission))
-    throw newDenial(caller, `lacks the permission ${permission}, because it has a scope`)
+    throw newDenial(
+      caller,
+      `lacks the permission ${permission}, because it has a scope: use a token without one`,
+    )
   if (caller.quota !== undefined && permission === NEEDS_NO_QUOTA)
     throw newDenial(caller, `lacks the permission ${permission}, because it has a quota`)
   const hint = NEEDS_PRIVILEGED.test(permission) ? ', which also needs the grant privileged' : ''

@@ -1,0 +1,101 @@
+/** Lists the folders on the node's disk that the tasks of tokens with a scope write or need. */
+import { stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { ignoreNotFound } from '../../../lib/errors.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import type { Container } from '../../../proto/gen/containerd/containers.ts'
+import type { FolderUse } from '../../../rules/data/disk-shares.ts'
+import { ANONYMOUS_LABEL } from '../../../rules/volume-options.ts'
+import { type ContainerdClient, inNamespace } from '../../containerd/client.ts'
+import { listRecords } from '../../containerd/container-records.ts'
+import { SHARE_LABEL } from '../../containerd/labels.ts'
+import { findUpperDir, listLowerDirs } from '../../containerd/rootfs.ts'
+import type { Host } from '../../runtime/host.ts'
+import type { VolumeStore } from '../../volumes/volume-store.ts'
+import { readVolumeUser } from '../../volumes/volume-users.ts'
+
+export type FolderSources = {
+  readonly client: ContainerdClient
+  readonly host: Host
+  readonly stateDirectory: string
+  /** The folder of the root file systems that have a size. */
+  readonly rootsDirectory: string
+  readonly store: Pick<VolumeStore, 'list'>
+}
+
+export type Folder = Omit<FolderUse, 'amount'> & {
+  readonly path: string
+  /** The running task that can write to the folder. */
+  readonly writerId?: string | undefined
+}
+
+type Place = Omit<Folder, 'id'>
+
+export function listScopedContainers({ client }: FolderSources): Promise<readonly Container[]> {
+  return listRecords(client, [`labels."${SHARE_LABEL}"`])
+}
+
+export async function listVolumeFolders(
+  sources: FolderSources,
+  containers: readonly Container[],
+): Promise<readonly Folder[]> {
+  if (containers.length === 0) return []
+  const users = new Map(containers.map((each) => [each.id, readUser(each)]))
+  // A volume with options is on another disk, or on a server that may hang.
+  const volumes = (await sources.store.list()).filter(({ options }) => options.size === 0)
+  const places = volumes.flatMap(({ mountpoint: path, taskIds, labels }) =>
+    taskIds
+      .flatMap((id) => users.get(id) ?? [])
+      .map((user) => ({ ...user, path, isWhole: labels.has(ANONYMOUS_LABEL) })),
+  )
+  return identify(sources, places)
+}
+
+/** Returns the containers' own files and logs, and the layers of their images that came after `sinceMs`. */
+export async function listContainerFolders(
+  sources: FolderSources,
+  containers: readonly Container[],
+  sinceMs: number,
+): Promise<readonly Folder[]> {
+  const { client, host, rootsDirectory } = sources
+  const places: Place[] = []
+  for (const container of containers) {
+    const { id, snapshotter, snapshotKey: key } = container
+    const user = readUser(container)
+    const reply = await client.snapshots
+      .mounts({ snapshotter, key }, inNamespace())
+      .catch(ignoreNotFound)
+    const mounts = reply?.mounts ?? []
+    for (const path of listLowerDirs(mounts))
+      if ((await stat(dirname(path))).mtimeMs > sinceMs)
+        places.push({ share: user.share, path, isWhole: true })
+    const root = findUpperDir(mounts) ?? mounts[0]?.source ?? []
+    for (const path of [root, join(rootsDirectory, id)].flat())
+      places.push({ ...user, path, isWhole: true })
+    // Earlier logs do not count, because most tasks have some.
+    places.push({ ...user, path: join(host.facts.logDirectory, id), isWhole: false })
+  }
+  return identify(sources, places)
+}
+
+/** Leaves out folders that are gone, and volumes with a file system of their own, whose room is reserved. */
+export async function identify(
+  { stateDirectory }: FolderSources,
+  places: readonly Place[],
+): Promise<readonly Folder[]> {
+  const { dev } = await stat(stateDirectory)
+  const folders: Folder[] = []
+  for (const place of places) {
+    const stats = await stat(place.path).catch(ignoreMissing)
+    if (stats?.dev === dev) folders.push({ ...place, id: `${stats.ino} ${stats.birthtimeMs}` })
+  }
+  return folders
+}
+
+function readUser(container: Container): Pick<Folder, 'share' | 'writerId'> {
+  const isRunning = readVolumeUser(container).state === 'started'
+  return {
+    share: container.labels.get(SHARE_LABEL) ?? '',
+    writerId: isRunning ? container.id : undefined,
+  }
+}

@@ -1,0 +1,60 @@
+/** Measures a disk and its folders in one unit, because a disk can run out of bytes or of files. */
+import { statfs } from 'node:fs/promises'
+import { formatBytes, MIB } from '../../../lib/amount.ts'
+import { raceTimeout } from '../../../lib/io/timeout.ts'
+import { type DiskRoom, DiskShares } from '../../../rules/data/disk-shares.ts'
+import { type Commands, countFiles, measureDiskUse } from '../../volumes/commands.ts'
+import type { Folder } from './folders.ts'
+
+type Walk = { amount?: number | undefined; ended?: Promise<void> | undefined }
+
+/** A folder that takes longer than this must not delay the look at the others. */
+const WALK_WAIT_MS = 500
+
+export class Meter {
+  readonly unit: 'bytes' | 'files'
+  readonly shares: DiskShares
+  readonly #host: Commands
+  readonly #walks = new Map<string, Walk>()
+
+  constructor(host: Commands, unit: 'bytes' | 'files') {
+    this.#host = host
+    this.unit = unit
+    this.shares = new DiskShares(unit === 'bytes' ? 10_240 * MIB : 1_000_000)
+  }
+
+  async read(path: string): Promise<DiskRoom> {
+    const { bavail, bfree, blocks, bsize, ffree, files } = await statfs(path)
+    return this.unit === 'bytes'
+      ? { free: bavail * bsize, used: (blocks - bfree) * bsize, total: blocks * bsize }
+      : { free: ffree, used: files - ffree, total: files }
+  }
+
+  format(amount: number): string {
+    return this.unit === 'bytes' ? formatBytes(amount) : `${amount} files`
+  }
+
+  measure({ path }: Folder): Promise<number> {
+    return (this.unit === 'bytes' ? measureDiskUse : countFiles)(this.#host, path)
+  }
+
+  /** A large folder gets its last known amount, and is left out until it has one. */
+  async measureQuickly(
+    folders: readonly Folder[],
+  ): Promise<readonly (Folder & { readonly amount: number })[]> {
+    const byId = new Map(folders.map((each) => [each.id, each]))
+    for (const id of this.#walks.keys()) if (!byId.has(id)) this.#walks.delete(id)
+    for (const [id, folder] of byId) {
+      const walk = this.#walks.getOrInsert(id, {})
+      if (walk.ended !== undefined) continue
+      walk.ended = this.measure(folder)
+        .catch(() => walk.amount)
+        .then((amount) => void Object.assign(walk, { amount, ended: undefined }))
+      await raceTimeout(walk.ended, WALK_WAIT_MS)
+    }
+    return [...byId].flatMap(([id, folder]) => {
+      const amount = this.#walks.get(id)?.amount
+      return amount === undefined ? [] : { ...folder, amount }
+    })
+  }
+}
