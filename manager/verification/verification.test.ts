@@ -18,6 +18,7 @@ import {
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import { emptyActivity, type Revision, type Service, type Task } from '../../proto/gen/objects.ts'
 import { emptyMount, emptyServiceDependency, type ServiceSpec } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { type Part, service } from '../../test/build.ts'
 import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
@@ -179,6 +180,21 @@ function listProblems(): readonly string[] {
     ({ title }) => title,
   )
 }
+
+test.each([
+  [[], 'passed'],
+  [[{ ...emptyPortConfig, targetPort: 80, publishedPort: 8_080 }], 'failed'],
+])('a new service with the ports %j that ends with 0 has %s', (ports, state) => {
+  const task = { container: { image: 'once' }, restart: { condition: 'on-failure' } } as const
+  deploy({ once: 'once' }, { spec: { task, endpoint: { ports } } })
+  run(2)
+
+  for (const each of listRunning().filter((one) => imageOf(one) === 'once'))
+    shop.world.report(each.id, 'complete')
+  run(60)
+
+  expect(read()?.state).toBe(state)
+})
 
 describe('a new service that crashes beside a new database', () => {
   function start(): void {

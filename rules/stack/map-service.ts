@@ -271,14 +271,10 @@ export function mapService(context: ServiceContext): Json {
     const parts = settings.filter((setting) => isFor(list, setting))
     return [list, unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
-  // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
-  // Such a job is not restarted after a failure, unless the Compose file sets `restart`.
-  const restart = isImplicitJob(context) ? { RestartPolicy: { Condition: 'none' } } : {}
-  const start = {
-    Name: fullName,
-    TaskTemplate: { ContainerSpec: {}, ...restart },
-    Mode: modeOf(context),
-  }
+  const Mode = modeOf(context)
+  const Condition = findDefaultRestart(context, Mode)
+  const restart = Condition && { RestartPolicy: { Condition } }
+  const start = { Name: fullName, TaskTemplate: { ContainerSpec: {}, ...restart }, Mode }
   const spec = applyAll(start, [...settings.filter((each) => !isJoined(each)), ...joined])
   const withLabels = (path: readonly string[], more: JsonObject): Setting => [
     [...path, 'Labels'],
@@ -490,6 +486,16 @@ const CONDITIONS: Readonly<Record<string, string>> = {
   always: 'any',
   'unless-stopped': 'any',
   'on-failure': 'on-failure',
+}
+
+/** Returns the condition for restarts that applies unless the file sets another one. */
+function findDefaultRestart(context: ServiceContext, mode: Json): string | undefined {
+  // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
+  if (isImplicitJob(context)) return 'none'
+  const isJob = at(mode, 'ReplicatedJob') !== undefined || at(mode, 'GlobalJob') !== undefined
+  // As in Docker Compose, a program that ends with 0 is done. `restart_policy` has Swarm's defaults.
+  const hasPolicy = at(context.service, 'deploy', 'restart_policy') !== undefined
+  return isJob || hasPolicy ? undefined : 'on-failure'
 }
 
 /** Converts `restart`. As in Docker, `deploy.restart_policy` takes precedence if both are set. */

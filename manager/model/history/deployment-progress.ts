@@ -185,6 +185,11 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   }
   const runEndMs = run.change === 'deployment' ? getRunEndMs(service, tasks) : 0
   if (now < runEndMs) return { kind: 'busy', text: 'is running', nextMs: runEndMs }
+  if (hasLeftPorts(service, tasks, run))
+    return {
+      kind: 'failed',
+      text: 'has ended with code 0, so its ports do not answer: keep its program in the foreground',
+    }
   const failures = listFailures(at, service, run)
   const { steadyMs } = gatherEvidence(view, service)
   if (now >= steadyMs || wanted.length + failures.length === 0) return DONE
@@ -196,6 +201,17 @@ function judgeCurrent(at: Moment, service: Service, run: Verification): Finding 
   if (wanted.length === 0 || counted.length >= FAILURES_MAX * wanted.length)
     return newFailure(at, service, run, 'does not start')
   return version > 0 ? { ...starting, nextMs: patientMs } : starting
+}
+
+/** A program that ends with 0 is done, unless somebody is meant to reach it. */
+function hasLeftPorts({ spec }: Service, tasks: readonly Task[], run: Verification): boolean {
+  return (
+    spec?.endpoint?.ports[0] !== undefined &&
+    !tasks.some(({ desiredState }) => isWanted(desiredState)) &&
+    tasks.some(
+      (task) => getState(task) === 'complete' && task.createdClusterMs >= run.startedClusterMs,
+    )
+  )
 }
 
 /**

@@ -308,15 +308,14 @@ function exportResources(amounts: Json): Json {
   )
 }
 
+/** An empty policy stands for Swarm's defaults. A file without one would get those of Docker Compose. */
 function exportRestart(policy: Json): Json {
-  return unlessEmpty(
-    compact({
-      condition: at(policy, 'Condition'),
-      delay: formatDuration(at(policy, 'Delay')),
-      max_attempts: numberAt(policy, 'MaxAttempts') || undefined,
-      window: formatDuration(at(policy, 'Window')),
-    }),
-  )
+  return compact({
+    condition: at(policy, 'Condition'),
+    delay: formatDuration(at(policy, 'Delay')),
+    max_attempts: numberAt(policy, 'MaxAttempts') || undefined,
+    window: formatDuration(at(policy, 'Window')),
+  })
 }
 
 function exportExtensions(spec: Json, { stack }: Names): JsonObject {
