@@ -670,7 +670,7 @@ function withHealthMonitor(record: TaskRecord, check: Healthcheck, wallMs: numbe
   const { state, container, health: told = emptyHealth } = record.status
   const health: Health =
     state === 'running' && told.state === 'starting' ? { ...told, state: 'healthy' } : told
-  const watched = { ...record, watch: newHealthMonitor(check, health) }
+  const watched = { ...record, watch: newHealthMonitor(check, health, record.task.healthGraceMs) }
   if (state === 'running') return watched
   // The health check's start period begins at the container's start time. If that time is unknown,
   // the period begins now.

@@ -43,6 +43,19 @@ function watched(part: Partial<Healthcheck> = {}, known?: Health): HealthMonitor
   return schedule(newHealthMonitor(check(part), known), 1_000_000, at(0))
 }
 
+test('a container that has never been healthy outlasts its failed checks until its grace ends', () => {
+  const start = schedule(
+    newHealthMonitor(check({ retries: 1 }), undefined, 100_000),
+    1_000_000,
+    at(0),
+  )
+  const failing = [BAD, BAD, BAD].reduce(probe, start)
+
+  expect(failing.health).toMatchObject({ state: 'starting', failingStreak: 3 })
+  expect(probe(failing, BAD).health.state).toBe('unhealthy')
+  expect([OK, BAD].reduce(probe, start).health.state).toBe('unhealthy')
+})
+
 /** Simulates one health check. The check starts at its scheduled time and takes 10 ms. */
 function probe(watch: HealthMonitor, result: ProbeResult): HealthMonitor {
   const dueMs = watch.schedule?.nextMs ?? 0

@@ -39,6 +39,8 @@ export type HealthMonitor = {
   /** The settings of the health check, with all defaults filled in. */
   readonly check: Healthcheck
   readonly health: Health
+  /** Until this age, a container that has never been healthy does not become unhealthy. */
+  readonly graceMs: number
   /** The time of the next health check. Undefined until the agent sees the container running. */
   readonly schedule: Schedule | undefined
   readonly probe: RunningProbe | undefined
@@ -110,8 +112,12 @@ export function findCheck(
  * Creates the state for the health checks of a container. `health` is the container's last known
  * health.
  */
-export function newHealthMonitor(check: Healthcheck, health: Health = emptyHealth): HealthMonitor {
-  return { check, health, schedule: undefined, probe: undefined }
+export function newHealthMonitor(
+  check: Healthcheck,
+  health: Health = emptyHealth,
+  graceMs = 0,
+): HealthMonitor {
+  return { check, health, graceMs, schedule: undefined, probe: undefined }
 }
 
 /**
@@ -200,6 +206,7 @@ function countFailure(
   const ageMs = probedMs - (times?.startedMs ?? probedMs)
   if (isUnproven(watch) && ageMs < check.startPeriodMs) return { state, failingStreak }
   const streak = failingStreak + 1
+  if (state === 'starting' && ageMs < watch.graceMs) return { state, failingStreak: streak }
   return { state: streak >= check.retries ? 'unhealthy' : state, failingStreak: streak }
 }
 

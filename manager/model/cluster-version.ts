@@ -28,6 +28,7 @@ export type NewBehaviour =
   | 'former-values'
   | 'disk-shares'
   | 'lasting-hostnames'
+  | 'health-grace'
 
 /**
  * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the

@@ -9,6 +9,7 @@
  */
 
 import { assert } from '../../lib/assert.ts'
+import { MINUTE_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
 import type { TaskStatus } from '../../proto/gen/objects.ts'
@@ -99,11 +100,17 @@ export function newTask(
     hostname: isHeldBack(stamp.view, 'lasting-hostnames')
       ? ''
       : getLastingHostname(service, origin.slot, origin.after ?? origin.replaces),
+    healthGraceMs: getHealthGraceMs(service),
     jobIteration: origin.replaces?.scheduled
       ? origin.replaces.jobIteration
       : (service.jobStatus?.iteration ?? 0),
     logDriver: service.spec?.task?.logDriver === undefined ? cluster?.spec?.logDriver : undefined,
   }
+}
+
+/** Docker Compose never stops an unhealthy container, so its files seldom allow for a long migration. */
+function getHealthGraceMs({ isFromCompose, spec }: Service): number {
+  return isFromCompose && !spec?.task?.container?.healthcheck?.startPeriodMs ? 5 * MINUTE_MS : 0
 }
 
 /** Returns the token with a scope that has chosen what the service runs. Its removal lifts no limit. */

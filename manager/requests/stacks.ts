@@ -34,6 +34,7 @@ import { getRouteName } from '../../rules/routes/parse-route.ts'
 import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
+import { isHeldBack } from '../model/cluster-version.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { resume, withNextRun } from '../model/history/one-time.ts'
 import { hasJobFailed } from '../model/history/result.ts'
@@ -142,6 +143,7 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   })
   const stack = { name, services, lacksVolumes }
   outcomes.push(...deployServices(draft, stack, faults, context), ...removed)
+  if (request.files.length > 0 && !isHeldBack(view, 'health-grace')) markFromCompose(draft, name)
   faults.refusals.attempt(() => draft.apply(makePublic(draft.view, request, context)))
   faults.refusals.attempt(() => draft.apply(allowShared(draft.view, request, context.random)))
   // These checks need the services as they would be stored.
@@ -161,6 +163,17 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   addRevision(draft, revision, occasionOf(saved, context), context.random)
   const changes = mergeChanges(draft.changes)
   return { changes, reply: { id: name, objectChanges, formerRevision } }
+}
+
+/** Marks only the services that change anyway, so that the same file still changes nothing. */
+function markFromCompose(draft: Draft, stack: string): void {
+  for (const { id } of listChanged(draft.changes)) {
+    const service = draft.view.services.get(id)
+    if (service && !service.isFromCompose && findStackName(service) === stack)
+      draft.apply([
+        { kind: 'update', table: 'services', object: { ...service, isFromCompose: true } },
+      ])
+  }
 }
 
 /** Stores what the deployment changes in the stack's settings, and returns them. */

@@ -32,7 +32,7 @@ const FILES = {
     build: .
     env_file: .env
     stop_grace_period: 0s
-    healthcheck: { test: grep good /version, interval: 300ms, retries: 1 }
+    healthcheck: { test: grep good /version, interval: 300ms, retries: 1, start_period: 100ms }
     deploy: { update_config: { monitor: 1s }, restart_policy: { delay: 0s } }
 `,
   Dockerfile: `FROM ${IMAGE}\nCOPY version /\nCMD cat /version && echo $WORD && sleep 1000\n`,

@@ -266,7 +266,7 @@ test('an image with a registry is pushed, and a rollback of its update fails the
     image: ${address}/web:1
     build: { context: ., dockerfile_inline: "FROM ${IMAGE}\\nVOLUME /v\\nCMD echo starting; sleep 1000" }
     stop_grace_period: 0s
-    healthcheck: { test: "${check}", interval: 500ms, retries: 2 }
+    healthcheck: { test: "${check}", interval: 500ms, retries: 2, start_period: 100ms }
     deploy:
       placement: { constraints: [node.hostname==h3] }
       update_config: { order: start-first, failure_action: rollback, monitor: 1s }

@@ -1,0 +1,48 @@
+/** Tests that a deployment follows Docker Compose where a file says nothing and Swarm would differ. */
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+let swarm: StackSwarm
+
+beforeEach(async () => {
+  swarm = await StackSwarm.start()
+})
+
+afterEach(() => swarm.close())
+
+test.each([
+  ['', 'on-failure'],
+  ['restart: always', 'any'],
+  ['deploy: { restart_policy: {} }', undefined],
+  ['deploy: { mode: replicated-job }', undefined],
+])(
+  'a service with "%s" has the restart condition %s, also after an export',
+  async (keys, condition) => {
+    await swarm.deploy(`services:\n  app: { image: app, ${keys} }`)
+    const taskIds = swarm.listTaskIds()
+
+    await swarm.deploy((await swarm.cli.run('stack', 'export', 'shop')).out)
+
+    expect(swarm.getService('app').spec?.task?.restart?.condition).toBe(condition)
+    expect(swarm.listTaskIds()).toEqual(taskIds)
+  },
+)
+
+test.each([
+  ['', 5 * MINUTE_MS],
+  ['start_period: 10s', 0],
+])('a task with the health check "%s" may fail it for %i ms', async (keys, healthGraceMs) => {
+  await swarm.deploy(`services:\n  app: { image: app, healthcheck: { test: check, ${keys} } }`)
+
+  expect([...swarm.view().tasks.list()]).toMatchObject([{ healthGraceMs }])
+})
+
+test("a task from Docker's client gets no such time", async () => {
+  const Labels = { 'com.docker.stack.namespace': 'shop' }
+  const TaskTemplate = { ContainerSpec: { Image: 'app', Healthcheck: { Test: ['CMD', 'check'] } } }
+
+  await swarm.postAsDocker('/services/create', { Name: 'shop_app', Labels, TaskTemplate })
+
+  expect([...swarm.view().tasks.list()]).toMatchObject([{ healthGraceMs: 0 }])
+})
