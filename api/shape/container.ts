@@ -14,6 +14,7 @@ import {
   TASK_LABEL,
   TASK_NAME_LABEL,
 } from '../../lib/docker/labels.ts'
+import { NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Health, Task } from '../../proto/gen/objects.ts'
@@ -332,7 +333,7 @@ export function listShownNetworks(
     return [{ id: network, name: network, gateway: '', addresses: [] }, ...networks]
   }
   if (networks.length > 0) return networks
-  const name = networkMode(task) === 'host' ? 'host' : 'bridge'
+  const name = networkMode(task).replace('default', 'bridge')
   if (!place?.address || bridge === undefined)
     return [{ id: name, name, gateway: '', addresses: [] }]
   const [, length] = bridge.subnet.split('/')
@@ -376,7 +377,8 @@ function portToJson({ address, targetPort, publishedPort, protocol }: PortConfig
 }
 
 function networkMode(task: Task): string {
-  return task.spec?.networks.some(({ target }) => target === 'host') ? 'host' : 'default'
+  const target = task.spec?.networks[0]?.target ?? ''
+  return ['host', NO_NETWORK].includes(target) ? target : 'default'
 }
 
 export function mountToJson(

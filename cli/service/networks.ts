@@ -4,6 +4,7 @@
  * this file looks up the IDs.
  */
 
+import { NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { unlessEmpty } from '../../rules/stack/mapping.ts'
@@ -58,8 +59,8 @@ function parseNetwork(text: string, flag: string): NetworkFlag {
   return { name, settings }
 }
 
-/** Returns a network's ID. The `host` network needs no lookup, because its ID is always `host`. */
+/** Returns a network's ID. The networks `host` and `none` need no lookup, because their names are their IDs. */
 async function findId(client: Client, name: string): Promise<string> {
-  if (name === 'host') return name
+  if (name === 'host' || name === NO_NETWORK) return name
   return textAt(await client.get(`/networks/${encodeURIComponent(name)}`), 'Id')
 }

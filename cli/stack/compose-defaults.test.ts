@@ -46,3 +46,27 @@ test("a task from Docker's client gets no such time", async () => {
 
   expect([...swarm.view().tasks.list()]).toMatchObject([{ healthGraceMs: 0 }])
 })
+
+test('a service without a network stays so in an export, and may be part of a preview', async () => {
+  const file = 'services:\n  app: { image: app, network_mode: none }'
+  expect(await swarm.deploy(file, '--expires', '1h')).toMatchObject({ code: 0 })
+
+  expect([...swarm.view().tasks.list()]).toMatchObject([
+    { networks: [], status: { state: 'running' } },
+  ])
+  expect((await swarm.cli.run('stack', 'export', 'shop')).out).toContain('network_mode: none')
+})
+
+test.each([
+  [
+    'ports: [{ target: 80, published: 8080, mode: host }]',
+    'can have no other network, and no port',
+  ],
+  ['x-tsswarm: { routes: ["a.example:80"] }', 'routers cannot reach tasks on the network "none"'],
+])('a service without a network is refused with %s', async (keys, reason) => {
+  const { code, err } = await swarm.deploy(
+    `services:\n  app: { image: app, network_mode: none, ${keys} }`,
+  )
+
+  expect([code, err]).toEqual([1, expect.stringContaining(reason)])
+})

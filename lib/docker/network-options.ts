@@ -11,3 +11,6 @@ export const HOST_GATEWAY = 'host-gateway'
 export function isGatewayLine(line: string): boolean {
   return line.split(/[ \t]/, 1)[0] === HOST_GATEWAY
 }
+
+/** A service on this network gets only a loopback interface. No stored network has the name. */
+export const NO_NETWORK = 'none'

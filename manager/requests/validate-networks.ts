@@ -5,6 +5,7 @@
  */
 
 import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '../../lib/cidr.ts'
+import { NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
@@ -22,18 +23,17 @@ import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
 
 /**
- * Docker's built-in networks that services cannot use. The third built-in network, `host`, is
- * allowed.
- */
-const NODE_NETWORKS = ['bridge', 'none']
-
-/**
  * Returns the spec with its network names resolved to IDs. Throws if a network does not exist or
  * cannot be used by services.
  */
 export function resolveNetworks(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
   if (task === undefined || task.networks.length === 0) return spec
+  if (task.networks.some(({ target }) => target === NO_NETWORK)) {
+    if (task.networks.length > 1 || spec.endpoint?.ports[0])
+      throw refusal('a service on the network "none" can have no other network, and no port')
+    return spec
+  }
   if (task.networks.some(({ target }) => target === HOST_NETWORK)) {
     if (task.networks.length > 1)
       throw refusal(
@@ -94,7 +94,7 @@ export function refuseTakenPort({ port, inWay, service }: TakenPort): ConflictEr
 export function resolveAttachment(view: View, attachment: NetworkAttachment): NetworkAttachment {
   const [named] = view.networks.by('name', nameKey(attachment.target))
   const network = view.networks.get(attachment.target) ?? named
-  if (network === undefined && NODE_NETWORKS.includes(attachment.target))
+  if (network === undefined && attachment.target === 'bridge')
     throw refusal(
       `The network ${attachment.target} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.`,
       'permission-denied',

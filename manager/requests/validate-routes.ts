@@ -2,7 +2,9 @@
  * Checks the routes of services against the rest of the swarm (docs/routes.md). The checks look at
  * the state after a whole request, so one deployment can move a route between two services.
  */
+
 import { formatBytes } from '../../lib/amount.ts'
+import { NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -89,7 +91,9 @@ function checkService(view: View, service: Service): void {
     throw refusal('the option probe needs a route that passes HTTP requests to a task')
   if (isJob(service)) throw refusal('a job cannot have routes, because its tasks end')
   if (service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK))
-    throw refusal('routers cannot reach tasks on the network "host": use another network, or none')
+    throw refusal('routers cannot reach tasks on the network "host": use another network')
+  if (service.spec?.task?.networks.some(({ target }) => target === NO_NETWORK))
+    throw refusal('routers cannot reach tasks on the network "none": use another network')
   if (findIngress(view) === undefined)
     throw refusal(
       'routes need an ingress network: create one with "tsswarm network create --ingress ingress"',

@@ -2,7 +2,7 @@
 
 import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
-import { INTERFACE_NAME_OPTION } from '../../lib/docker/network-options.ts'
+import { INTERFACE_NAME_OPTION, NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import {
   at,
@@ -27,11 +27,11 @@ import {
 import { listImpliedAliases } from './service-aliases.ts'
 
 export const mapNetworkMode: Rule = (value, context) => {
-  if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
+  if (value === 'host' || value === NO_NETWORK) return [[NETWORKS, [{ Target: value }]]]
   // `network_mode: bridge` adds nothing to the spec. Even a task with no networks can make outbound
   // connections, like a container on Docker's bridge.
   if (value === 'bridge') return []
-  const reason = `"${value}" is not supported: use host, or put the services on a network`
+  const reason = `"${value}" is not supported: use host or none, or put the services on a network`
   throw refuse(context, ['network_mode'], reason)
 }
 

@@ -170,6 +170,7 @@ describe('keys of a service', () => {
       ],
     ],
     ['network_mode: host', 'TaskTemplate.Networks', [{ Target: 'host' }]],
+    ['network_mode: none', 'TaskTemplate.Networks', [{ Target: 'none' }]],
     ['cpuset: 0-3', 'TaskTemplate.Resources.CpusetCpus', '0-3'],
     ['cpus: 1.5', 'TaskTemplate.Resources.Limits.NanoCPUs', 1.5e9],
     ['cpu_quota: 50000', 'TaskTemplate.Resources.Limits.NanoCPUs', 5e8],
@@ -221,7 +222,7 @@ describe('keys of a service', () => {
 
   test.each([
     ['cgroup_parent: x', 'cgroup_parent'],
-    ['network_mode: none', '"none" is not supported'],
+    ['network_mode: container:x', '"container:x" is not supported'],
     ['ports: ["8000-8010:80"]', 'the range 8000-8010'],
     ['pre_start: [{ command: a, per_replica: true }]', 'a hook runs once for the whole service'],
     ['post_start: [{ command: a }]', 'hooks are not run yet'],

@@ -195,6 +195,8 @@ services:
     configs: [{ source: page, target: /www/about.html }]
     secrets: [key]
     volumes: [{ type: bind, source: ${missing}, target: /d, bind: { create_host_path: true } }]
+  sealed: { <<: *quick, image: ${IMAGE}, network_mode: none }
+  setup: { <<: *quick, image: ${IMAGE}, command: "true" }
 configs: { page: { file: ./page.txt } }
 secrets: { key: { file: ./key.txt, name: key } }
 `,
@@ -219,12 +221,15 @@ secrets: { key: { file: ./key.txt, name: key } }
   await expect.poll(() => inside('files_web.1', 'wget -qO- front.shop/about.html')).toBe('one')
   expect(await inside('files_web.1', 'grep /dev/shm /proc/mounts')).toContain('size=5120k')
   expect(existsSync(missing)).toBe(true)
+  expect(await inside('files_sealed.1', 'grep -o "eth.*:\\|lo:" /proc/net/dev')).toBe('lo:\n')
 
   write('files', { 'page.txt': 'two', 'key.txt': 'two' })
   expect(await stack('deploy', 'files')).toEqual([0, containing('service other: updated')])
   await expectPage([first], `${first.address}:8084/about.html`, 'two')
   for (const task of ['files_web.1', 'other.1'])
     expect(await inside(task, 'cat /run/secrets/key')).toBe('two')
+  const runs = await mustTsswarm(first, 'service', 'ps', '--quiet', 'files_setup')
+  expect(runs.trim().split('\n')).toHaveLength(1)
 })
 
 test('mounted files of the project reach another node, and a built VOLUME is kept', async () => {

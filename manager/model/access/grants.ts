@@ -7,6 +7,7 @@
 import { findReference } from '../../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { STACK_NAME } from '../../../lib/docker/names.ts'
+import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
@@ -196,6 +197,7 @@ export function listNetworkGrants(spec: NetworkSpec | undefined): readonly strin
 
 function listAttachmentGrants(view: View, caller: ApiCaller, target: string): readonly string[] {
   if (target === HOST_NETWORK) return ['host-network']
+  if (target === NO_NETWORK) return []
   const { spec } = view.networks.get(target) ?? {}
   const byName = `network=${spec?.annotations?.name ?? target}`
   if (hasGrant(caller, byName)) return []

@@ -3,12 +3,14 @@
  * A refused service gets a stand-in, which the later checks of routes, grants and quotas can see.
  * Nothing of such a deployment is stored.
  */
+
 import {
   listRefusals,
   RefusalList,
   Refusals,
   runOrRefuse,
 } from '../../../lib/compose/faults/refusal-list.ts'
+import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import { emptyService, type Service } from '../../../proto/gen/objects.ts'
@@ -127,7 +129,9 @@ export class DeploymentFaults {
       this.#refusedIds.add(id)
     }
     const resolve = (each: NetworkAttachment): NetworkAttachment | undefined =>
-      each.target === HOST_NETWORK ? each : own.attempt(() => resolveAttachment(view, each))
+      [HOST_NETWORK, NO_NETWORK].includes(each.target)
+        ? each
+        : own.attempt(() => resolveAttachment(view, each))
     const networks = (spec.task?.networks ?? []).flatMap((each) => resolve(each) ?? [])
     const found = own.toError()
     const all = found === undefined ? [] : listRefusals(found)

@@ -2,7 +2,9 @@
  * Refuses a preview that would use a volume, network or secret from outside of it, unless one of its
  * deployments has allowed that (docs/previews.md). This holds for the writes of every client.
  */
+
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/random.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
@@ -63,7 +65,7 @@ function listShared(view: View, stack: string, spec: ServiceSpec | undefined): r
   })
   const networks = (spec?.task?.networks ?? []).flatMap(({ target }) => {
     const { name = target, labels } = view.networks.get(target)?.spec?.annotations ?? {}
-    return labels?.get(STACK_LABEL) === stack ? [] : `network ${name}`
+    return target === NO_NETWORK || labels?.get(STACK_LABEL) === stack ? [] : `network ${name}`
   })
   const secrets = listReferences(spec, 'secret').flatMap(({ id, name }) =>
     view.secrets.get(id)?.spec?.annotations?.labels.get(STACK_LABEL) === stack

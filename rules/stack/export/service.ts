@@ -5,6 +5,7 @@
  */
 
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
 import { isRememberedLabel } from '../../../lib/docker/route-labels.ts'
 import { CONTAINER, PLACEMENT, RESOURCES } from '../../../lib/docker/spec-paths.ts'
 import {
@@ -181,7 +182,8 @@ function exportFiles(spec: Json, kind: 'Secret' | 'Config', names: Names): reado
  */
 function exportNetworks(attachments: readonly Json[], names: Names): JsonObject {
   if (attachments.length === 0) return { network_mode: 'bridge' }
-  if (textAt(attachments[0], 'Target') === 'host') return { network_mode: 'host' }
+  const first = textAt(attachments[0], 'Target')
+  if (first === 'host' || first === NO_NETWORK) return { network_mode: first }
   const networks = attachments.map((attachment) => {
     const aliases = textsAt(attachment, 'Aliases').filter((alias) => alias !== names.service)
     const addresses = extensionsOf<'attachment'>(attachment).Addresses ?? []
