@@ -19,6 +19,7 @@ import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
 import { checkAddresses, type Limit, listAddressLimits, type Use } from './address-shares.ts'
 import { listDiskLimits } from './disk-shares.ts'
 import { countMostTasks } from './quota.ts'
+import { listResourceLimits } from './resource-shares.ts'
 
 export const ROUTES_MAX = 2_000
 /** The size of all routes together, with their middlewares. Each router gets all of them. */
@@ -106,6 +107,7 @@ export function checkShares(
     ...LIMITS,
     ...listAddressLimits(after, caller, changes),
     ...listDiskLimits(before, caller, changes),
+    ...listResourceLimits(before, caller, changes),
   ]) {
     if (!changes.some((change) => change.table === table)) continue
     const uses = list(after)
