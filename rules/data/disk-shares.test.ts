@@ -7,6 +7,7 @@ const room = (free: number, total = 10_000) => ({ free, total, used: total - fre
 const uses = (amounts: Record<string, number>, isWhole = false): FolderUse[] =>
   Object.entries(amounts).map(([id, amount]) => ({
     id,
+    description: id,
     share: id.replace(/_.*/, ''),
     amount,
     isWhole,
@@ -25,13 +26,20 @@ test('a disk is measured only while it is short of room, and changes', () => {
     [room(1_000), room(5_000, 1e6), room(0, 0)].map((each) => shares.observe(each)),
   ).not.toContain(true)
   expect(shares.observe(room(999))).toBe(true)
-  shares.record(room(999), [])
   expect([990, 979].map((free) => shares.observe(room(free)))).toEqual([false, true])
+})
+
+test('a disk that has filled during a measurement is measured again', () => {
+  const shares = new DiskShares(5_000)
+  shares.observe(room(900))
+  shares.record(room(0), uses({ pr_root: 100 }, true))
+
+  expect(shares.observe(room(0))).toBe(true)
 })
 
 test('a disk is measured while root writes to its reserve', () => {
   const shares = new DiskShares(5_000)
-  shares.record({ ...room(0), used: 9_500 }, [])
+  shares.observe({ ...room(0), used: 9_500 })
 
   expect(shares.observe({ ...room(0), used: 9_600 })).toBe(true)
 })

@@ -8,6 +8,8 @@
 export type FolderUse = {
   /** Names the folder. It changes if a restore or a move puts another folder in its place. */
   readonly id: string
+  /** Says in a message what the folder is, and how to remove it. */
+  readonly description: string
   /** The name of the token. */
   readonly share: string
   readonly amount: number
@@ -44,7 +46,9 @@ export class DiskShares {
   observe(room: DiskRoom): boolean {
     if (this.isShort(room)) {
       const change = Math.abs(room.used - (this.#measuredUse ?? Number.POSITIVE_INFINITY))
-      return change >= this.#getShared(room) * STEP_RATIO
+      const isDue = change >= this.#getShared(room) * STEP_RATIO
+      if (isDue) this.#measuredUse = room.used
+      return isDue
     }
     this.#taken = new Map()
     this.#measuredUse = undefined
@@ -62,7 +66,6 @@ export class DiskShares {
       ({ id, amount }) => amount - (this.#taken.get(id)?.amount ?? 0) >= least,
     )
     this.#taken = new Map(taken.map((use) => [use.id, use]))
-    this.#measuredUse = room.used
     const exceeded = this.listExceeded(room)
     return new Set(grown.filter(({ share }) => exceeded.has(share)).map(({ id }) => id))
   }
@@ -76,6 +79,12 @@ export class DiskShares {
     const allowed = Math.max(room.free, this.#getShared(room) / 4)
     const isNearlyFull = room.free < this.#getShared(room) / 2
     return new Map([...taken].filter(([, amount]) => isNearlyFull && amount > allowed))
+  }
+
+  /** Returns the folder that has taken most of a scope's share. */
+  findLargest(share: string): FolderUse | undefined {
+    const own = [...this.#taken.values()].filter((use) => use.share === share)
+    return own.sort((left, right) => right.amount - left.amount)[0]
   }
 
   #getShared({ total }: DiskRoom): number {

@@ -156,11 +156,31 @@ test('a token that fills the disk at once gets no new share by a restart, and it
   await cluster.start(host)
 
   await vi.waitFor(async () => {
-    expect((await tsswarm(host, ['doctor'])).stdout).toContain('the token quick have used up')
+    expect((await tsswarm(host, ['doctor'])).stdout).toMatch(
+      /token quick have used up.*\svolume\s+rm\s+pr_quick/s,
+    )
   }, SLOW)
   await expectRejected(1)
   await admin('service rm pr_quick')
   await vi.waitFor(() => admin('volume rm pr_quick'), SLOW)
+  await vi.waitFor(() => admin('volume discard --yes pr_quick'), SLOW)
+  await expect.poll(readFree, SLOW).toBeGreaterThan(1_024 * MIB)
+})
+
+test('the files of a container that fills the disk at once are deleted', async () => {
+  const admin = (line: string): Promise<string> => mustTsswarm(host, ...line.split(' '))
+  const [TSSWARM_TOKEN = ''] =
+    /TSWTKN\S+/.exec(await admin('token create root --role deploy --stack pr')) ?? []
+  const take = 'fallocate -l $(($(stat -f -c %a /) * 4096 - 1048576)) /file; exec sleep 1d'
+  const create = `service create -d --name pr_root --label ${STACK_LABEL}=pr ${IMAGE} sh -c`
+
+  await tsswarm(host, [...create.split(' '), take], { TSSWARM_TOKEN })
+
+  await vi.waitFor(async () => {
+    expect(await admin('service ps --no-trunc pr_root')).toMatch(/Rejected.*remove service pr_root/)
+    expect(statfsSync(host.stateDirectory).bavail * 4_096).toBeGreaterThan(1_024 * MIB)
+  }, SLOW)
+  await admin('service rm pr_root')
 })
 
 test('production settings say that a disk has no room for a copy, and the task runs without one', async () => {

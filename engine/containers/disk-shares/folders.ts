@@ -1,6 +1,8 @@
 /** Lists the folders on the node's disk that the tasks of tokens with a scope write or need. */
 import { stat } from 'node:fs/promises'
+import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
+import { SERVICE_NAME_LABEL } from '../../../lib/docker/labels.ts'
 import { ignoreNotFound } from '../../../lib/errors.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { Container } from '../../../proto/gen/containerd/containers.ts'
@@ -27,6 +29,8 @@ export type Folder = Omit<FolderUse, 'amount'> & {
   readonly path: string
   /** The running task that can write to the folder. */
   readonly writerId?: string | undefined
+  /** Whether it holds a container's own files, which no later task uses. */
+  readonly isScratch?: boolean
 }
 
 type Place = Omit<Folder, 'id'>
@@ -43,11 +47,13 @@ export async function listVolumeFolders(
   const users = new Map(containers.map((each) => [each.id, readUser(each)]))
   // A volume with options is on another disk, or on a server that may hang.
   const volumes = (await sources.store.list()).filter(({ options }) => options.size === 0)
-  const places = volumes.flatMap(({ mountpoint: path, taskIds, labels }) =>
-    taskIds
+  const places = volumes.flatMap(({ name, mountpoint: path, taskIds, labels }) => {
+    const isWhole = labels.has(ANONYMOUS_LABEL)
+    const named = `volume ${name} with 'tsswarm --node ${hostname()} volume rm ${name}', as an administrator`
+    return taskIds
       .flatMap((id) => users.get(id) ?? [])
-      .map((user) => ({ ...user, path, isWhole: labels.has(ANONYMOUS_LABEL) })),
-  )
+      .map((user) => ({ ...user, path, isWhole, description: isWhole ? user.description : named }))
+  })
   return identify(sources, places)
 }
 
@@ -68,10 +74,10 @@ export async function listContainerFolders(
     const mounts = reply?.mounts ?? []
     for (const path of listLowerDirs(mounts))
       if ((await stat(dirname(path))).mtimeMs > sinceMs)
-        places.push({ share: user.share, path, isWhole: true })
-    const root = findUpperDir(mounts) ?? mounts[0]?.source ?? []
-    for (const path of [root, join(rootsDirectory, id)].flat())
-      places.push({ ...user, path, isWhole: true })
+        places.push({ ...user, writerId: undefined, path, isWhole: true })
+    const root = findUpperDir(mounts) ?? mounts[0]?.source
+    if (root !== undefined) places.push({ ...user, path: root, isWhole: true, isScratch: true })
+    places.push({ ...user, path: join(rootsDirectory, id), isWhole: true })
     // Earlier logs do not count, because most tasks have some.
     places.push({ ...user, path: join(host.facts.logDirectory, id), isWhole: false })
   }
@@ -92,10 +98,11 @@ export async function identify(
   return folders
 }
 
-function readUser(container: Container): Pick<Folder, 'share' | 'writerId'> {
+function readUser(container: Container): Pick<Folder, 'share' | 'writerId' | 'description'> {
   const isRunning = readVolumeUser(container).state === 'started'
   return {
     share: container.labels.get(SHARE_LABEL) ?? '',
+    description: `service ${container.labels.get(SERVICE_NAME_LABEL)}`,
     writerId: isRunning ? container.id : undefined,
   }
 }

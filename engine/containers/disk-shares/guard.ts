@@ -3,21 +3,21 @@
  * so the node measures their folders while the disk is short of room. It stops the tasks that write
  * beyond their share, and refuses new ones. `rules/data/disk-shares.ts` decides.
  *
- * A quick writer can fill the disk before it is stopped. So the node holds some room back in a file,
- * and deletes that afterwards. Its manager can then store the command that removes the writer's stack.
+ * A quick writer can fill the disk before it is stopped. The node then deletes the container's own
+ * files. If that is not enough, it deletes a file of ballast, so that its manager can store commands.
  */
 import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MIB } from '../../../lib/amount.ts'
-import { HOUR_MS } from '../../../lib/clock.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
 import { makeRoom } from '../../runtime/expendable-files.ts'
-import { runCommand } from '../../volumes/commands.ts'
+import { eraseFolder, runCommand } from '../../volumes/commands.ts'
 import { Baselines } from './baselines.ts'
 import {
   type Folder,
@@ -37,6 +37,8 @@ export type DiskGuardOptions = FolderSources & {
 const LOOK_MS = 500
 /** A task waits at most this long for the baselines of its volumes. An empty one takes a moment. */
 const BASELINE_WAIT_MS = 1_000
+/** A scope whose files were deleted has room again, but it would fill the disk again at once. */
+const PAUSE_MS = MINUTE_MS
 const BALLAST_BYTES_MAX = 128 * MIB
 /** A larger ballast would end the shortage when it goes, and so give the scope a new share. */
 const BALLAST_RATIO_MAX = 1 / 40
@@ -55,6 +57,8 @@ export class DiskGuard {
     this.#provide((all) => this.#baselines.renew(all, () => !this.#isShort)),
   )
   readonly #stopping = new Set<string>()
+  /** The scopes whose files were deleted. `untilMs` is on the monotonic clock. */
+  readonly #paused = new Map<string, { readonly reason: string; readonly untilMs: number }>()
   /** The volumes that were found since the disk is short. They count even when their tasks are gone. */
   #volumes: readonly Folder[] = []
   #isShort = false
@@ -63,6 +67,8 @@ export class DiskGuard {
   /** When the baselines are next renewed, on the monotonic clock. */
   #renewalMs = 0
   #hasNewFolders = false
+  /** A look that fails leaves this set, so the next one measures again. */
+  #isLookUnfinished = false
   /** Why a scope has no share left, by the name of its token. */
   #reasons: ReadonlyMap<string, string> = new Map()
   readonly #firstLook: Promise<void>
@@ -82,7 +88,8 @@ export class DiskGuard {
   async admit(share: string, prepare: () => Promise<void>): Promise<void> {
     if (share === '') return prepare()
     await raceTimeout(this.#firstLook, BASELINE_WAIT_MS)
-    const reason = this.#reasons.get(share)
+    const { untilMs = 0, reason: former } = this.#paused.get(share) ?? {}
+    const reason = performance.now() < untilMs ? former : this.#reasons.get(share)
     if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
     await prepare()
     this.#hasNewFolders = true
@@ -113,23 +120,30 @@ export class DiskGuard {
 
   async #look(): Promise<void> {
     const { stateDirectory } = this.#options
-    const hasNewFolders = this.#hasNewFolders
+    const hasNewFolders = this.#hasNewFolders || this.#isLookUnfinished
     const reasons = new Map<string, string>()
     let isShort = false
     this.#hasNewFolders = false
+    this.#isLookUnfinished = true
     for (const meter of this.#meters) {
       const { shares } = meter
       const room = await meter.read(stateDirectory)
-      const isDue = shares.observe(room)
+      const hasChanged = shares.observe(room) || hasNewFolders
       if (!shares.isShort(room)) continue
       isShort = this.#isShort = true
-      const writers = isDue || hasNewFolders ? await this.#listWriters(meter) : []
+      const writers =
+        hasChanged || meter.hasLateResult ? await this.#listWriters(meter, hasChanged) : []
       const left = await meter.read(stateDirectory)
       for (const [share, taken] of shares.listExceeded(left))
-        reasons.set(share, describe(share, meter.format(taken), meter.format(left.free)))
-      for (const { share, writerId } of writers) this.#stop(writerId, reasons.get(share))
+        reasons.set(share, describe(meter, share, taken, left.free))
+      for (const [taskId, folders] of Map.groupBy(writers, ({ writerId }) => writerId)) {
+        const reason = reasons.get(folders[0]?.share ?? '')
+        if (taskId && reason && !this.#stopping.has(taskId))
+          void this.#stop(taskId, reason, folders)
+      }
     }
     this.#reasons = reasons
+    this.#isLookUnfinished = false
     if (isShort) await this.#dropBallastIfFull()
     else this.#noteRoom()
   }
@@ -145,7 +159,7 @@ export class DiskGuard {
   }
 
   /** Returns the folders that still grow beyond their scope's share. */
-  async #listWriters(meter: Meter): Promise<readonly Folder[]> {
+  async #listWriters(meter: Meter, hasChanged: boolean): Promise<readonly Folder[]> {
     const sources = this.#options
     const containers = await listScopedContainers(sources)
     if (containers.length > 0) await makeRoom(sources.stateDirectory)
@@ -157,20 +171,29 @@ export class DiskGuard {
     this.#volumes = [...unused, ...used]
     const own = await listContainerFolders(sources, containers, this.#roomyAtMs)
     const folders = [...own, ...this.#volumes]
-    const uses = await meter.measureQuickly(folders)
+    const uses = await meter.measureQuickly(folders, hasChanged)
     const grown = meter.shares.record(await meter.read(sources.stateDirectory), uses)
     return folders.filter(({ id }) => grown.has(id))
   }
 
   /** The next measurement does not wait for a task's last seconds. */
-  #stop(taskId: string | undefined, reason: string | undefined): void {
-    if (taskId === undefined || reason === undefined || this.#stopping.has(taskId)) return
-    const { log, stop } = this.#options
+  async #stop(taskId: string, reason: string, grown: readonly Folder[]): Promise<void> {
+    const { host, log, stop, stateDirectory } = this.#options
     log.warn({ task: taskId, reason }, 'stopping a task')
     this.#stopping.add(taskId)
-    stop(taskId, reason)
-      .catch((error: unknown) => log.warn({ task: taskId, error }, 'a task could not be stopped'))
-      .finally(() => this.#stopping.delete(taskId))
+    try {
+      await stop(taskId, reason)
+      const scratch = grown.find(({ isScratch }) => isScratch)
+      // While there is room, a user can still copy files out of the ended container.
+      if (!scratch || (await this.#bytes.read(stateDirectory)).free >= FULL_BYTES) return
+      this.#paused.set(scratch.share, { reason, untilMs: performance.now() + PAUSE_MS })
+      await eraseFolder(host, scratch.path)
+      await mkdir(scratch.path)
+    } catch (error) {
+      log.warn({ task: taskId, error }, 'a task could not be stopped, or its files not deleted')
+    } finally {
+      this.#stopping.delete(taskId)
+    }
   }
 
   /** A task that is still being stopped would take this room too. */
@@ -193,6 +216,8 @@ export class DiskGuard {
   }
 }
 
-function describe(share: string, taken: string, free: string): string {
-  return `the tasks of the token ${share} have used up their share of the node's disk (${taken} taken, ${free} left): remove stacks or files there, or enlarge the disk`
+function describe(meter: Meter, share: string, taken: number, free: number): string {
+  const amounts = `${meter.format(taken)} taken, ${meter.format(free)} left`
+  const largest = meter.shares.findLargest(share)?.description
+  return `the tasks of the token ${share} have used up their share of the node's disk (${amounts}): enlarge the disk, or remove ${largest}`
 }

@@ -6,7 +6,8 @@ import { type DiskRoom, DiskShares } from '../../../rules/data/disk-shares.ts'
 import { type Commands, countFiles, measureDiskUse } from '../../volumes/commands.ts'
 import type { Folder } from './folders.ts'
 
-type Walk = { amount?: number | undefined; ended?: Promise<void> | undefined }
+/** `isWanted` says that the disk has changed since the folder's last walk began. */
+type Walk = { amount?: number | undefined; isRunning?: boolean; isWanted?: boolean }
 
 /** A folder that takes longer than this must not delay the look at the others. */
 const WALK_WAIT_MS = 500
@@ -14,6 +15,8 @@ const WALK_WAIT_MS = 500
 export class Meter {
   readonly unit: 'bytes' | 'files'
   readonly shares: DiskShares
+  /** Whether a slow walk has ended since the last call of `measureQuickly`. */
+  hasLateResult = false
   readonly #host: Commands
   readonly #walks = new Map<string, Walk>()
 
@@ -41,16 +44,23 @@ export class Meter {
   /** A large folder gets its last known amount, and is left out until it has one. */
   async measureQuickly(
     folders: readonly Folder[],
+    hasChanged: boolean,
   ): Promise<readonly (Folder & { readonly amount: number })[]> {
+    this.hasLateResult = false
     const byId = new Map(folders.map((each) => [each.id, each]))
     for (const id of this.#walks.keys()) if (!byId.has(id)) this.#walks.delete(id)
     for (const [id, folder] of byId) {
-      const walk = this.#walks.getOrInsert(id, {})
-      if (walk.ended !== undefined) continue
-      walk.ended = this.measure(folder)
+      const walk = this.#walks.getOrInsert(id, { isWanted: true })
+      walk.isWanted ||= hasChanged
+      if (walk.isRunning || !walk.isWanted) continue
+      Object.assign(walk, { isRunning: true, isWanted: false })
+      const ended = this.measure(folder)
         .catch(() => walk.amount)
-        .then((amount) => void Object.assign(walk, { amount, ended: undefined }))
-      await raceTimeout(walk.ended, WALK_WAIT_MS)
+        .then((amount) => Object.assign(walk, { amount, isRunning: false }))
+      if ((await raceTimeout(ended, WALK_WAIT_MS)) === undefined)
+        void ended.then(() => {
+          this.hasLateResult = true
+        })
     }
     return [...byId].flatMap(([id, folder]) => {
       const amount = this.#walks.get(id)?.amount
