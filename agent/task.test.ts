@@ -4,7 +4,7 @@ import { beginProbe, type HealthMonitor, schedule } from '../engine/runtime/heal
 import type { Container, Exit } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { emptyKnownTask } from '../proto/gen/agent.ts'
-import { emptyTaskStatus, type Task } from '../proto/gen/objects.ts'
+import { emptyActivity, emptyTaskStatus, type Task } from '../proto/gen/objects.ts'
 import { emptyHealthcheck, emptyResourceRequirements, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyResources, type TaskState, TaskStateNumber } from '../proto/gen/types.ts'
 import { task } from '../test/build.ts'
@@ -203,6 +203,24 @@ test('the error of a task that ran out of memory contains its limit', () => {
 
   expect(status.error).toBe('task: non-zero exit (137): OOM killed, limit 16 MiB')
 })
+
+test.each([
+  [true, [6379], 30_000, 'failed'],
+  [true, [6379], 29_000, 'complete'],
+  [true, [], 30_000, 'complete'],
+  [false, [6379], 30_000, 'complete'],
+])(
+  'with restartsServers %s, exit code 0 after listening on %j for %i ms is %s',
+  (restartsServers, listeningPorts, atMs, state) => {
+    const running = at('running')
+    const { spec } = task({ spec: { restart: { condition: 'on-failure', restartsServers } } })
+    const activity = { ...emptyActivity, listeningPorts }
+    const status = { ...running.status, timestampMs: 0, activity }
+    const record = { ...running, task: { ...running.task, spec }, status }
+
+    expect(observeExit(record, anExit({ atMs }), atMs).status.state).toBe(state)
+  },
+)
 
 test('a task that is stopped ends as shutdown, with its exit code', () => {
   const stopping = begin(walk(at('running', 'shutdown')).record, 1, 'stop')

@@ -42,6 +42,7 @@ import type { VolumeHome } from '../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { type CodedError, keepReasons, newError, toCodedError } from '../rules/reasons/codes.ts'
 import { UNHEALTHY } from '../rules/reasons/quoted-output.ts'
+import { SERVES_MS } from '../rules/routes/declared-ports.ts'
 
 export type TaskRecord = {
   /** The latest version of the task received from the managers. */
@@ -725,7 +726,9 @@ function withExitCode(record: TaskRecord, exit: Exit | undefined): TaskRecord {
  * Returns why a container failed, using Docker Swarm's wording. The error is empty if it did not
  * fail.
  */
-function errorOf({ exitCode, oomKilled, error }: Exit, { task }: TaskRecord): CodedError {
+function errorOf(exit: Exit, record: TaskRecord): CodedError {
+  const { exitCode, oomKilled, error } = exit
+  const { task } = record
   if (error !== '') return newError(`task: ${error}`)
   // A program can succeed although the kernel killed one of its child processes.
   if (oomKilled && exitCode !== 0) {
@@ -736,9 +739,17 @@ function errorOf({ exitCode, oomKilled, error }: Exit, { task }: TaskRecord): Co
       'out-of-memory',
     ])
   }
-  return exitCode === 0
-    ? newError('')
-    : newError(`task: non-zero exit (${exitCode})`, ['non-zero-exit'])
+  if (exitCode !== 0) return newError(`task: non-zero exit (${exitCode})`, ['non-zero-exit'])
+  return newError(isLostServer(exit, record) ? 'task: the server has ended with code 0' : '')
+}
+
+function isLostServer({ atMs }: Exit, { task, status }: TaskRecord): boolean {
+  const { condition, restartsServers } = task.spec?.restart ?? {}
+  const hasServed =
+    status.state === 'running' &&
+    Boolean(status.activity?.listeningPorts.length) &&
+    atMs - status.timestampMs >= SERVES_MS
+  return condition === 'on-failure' && restartsServers === true && hasServed
 }
 
 function formatMebibytes(bytes: number): string {

@@ -60,7 +60,7 @@ const BESIDE: readonly RegExp[] = [
   /\.DrainDeadline$/,
   /\.WaitForVolumes$/,
   /\.ContainerSpec\.Privileged$/,
-  /\.RestartPolicy\.MaxDelay$/,
+  /\.RestartPolicy\.(?:MaxDelay|RestartsServers)$/,
   /\.TaskTemplate\.Disconnect$/,
   /Spec\.Volumes$/,
   /\.Ports\[?.*\.(?:Interface|Address|PreserveSource|Private)$/,

@@ -35,7 +35,7 @@ const SPEC: Full<Omit<SpecExtensions, 'Volumes'>> & Pick<SpecExtensions, 'Volume
       StorageOpt: { size: '1073741824' },
     },
     Resources: { CpusetCpus: '0' },
-    RestartPolicy: { MaxDelay: SECOND },
+    RestartPolicy: { MaxDelay: SECOND, RestartsServers: true },
     Placement: {
       Strategy: 'binpack',
       Rebalance: true,

@@ -363,6 +363,7 @@ const restart: Shape<RestartPolicy> = object(emptyRestartPolicy, {
   MaxAttempts: ofRestart.always('maxAttempts', count64),
   Window: ofRestart.some('windowMs', durationMs),
   MaxDelay: since(OWN, ofRestart.some('maxDelayMs', durationMs)),
+  RestartsServers: since(OWN, ofRestart.some('restartsServers', flag)),
 })
 
 const ofDisconnect = fieldsOf<Disconnect>()

@@ -30,6 +30,15 @@ test.each([
 )
 
 test.each([
+  ['', true],
+  ['restart: on-failure', false],
+])('with "%s", the restart of a server that ends with 0 is %s', async (keys, restartsServers) => {
+  await swarm.deploy(`services:\n  app: { image: app, ${keys} }`)
+
+  expect(swarm.getService('app').spec?.task?.restart).toMatchObject({ restartsServers })
+})
+
+test.each([
   ['', 5 * MINUTE_MS],
   ['start_period: 10s', 0],
 ])('a task with the health check "%s" may fail it for %i ms', async (keys, healthGraceMs) => {

@@ -118,7 +118,7 @@ export type DeclaredBackup = Partial<Omit<BackupSettingsJson, 'Keep'>> &
 export type TemplateExtensions = Some<{
   ContainerSpec: ContainerExtensions
   Resources: Some<{ CpusetCpus: string }>
-  RestartPolicy: Some<{ MaxDelay: number }>
+  RestartPolicy: Some<{ MaxDelay: number; RestartsServers: boolean }>
   Placement: Some<{ Strategy: string; Rebalance: boolean; Affinities: readonly AffinityJson[] }>
   Disconnect: Some<{ LostAfter: number; StopAfter: number; Keep: string }>
 }>

@@ -272,9 +272,8 @@ export function mapService(context: ServiceContext): Json {
     return [list, unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
   const Mode = modeOf(context)
-  const Condition = findDefaultRestart(context, Mode)
-  const restart = Condition && { RestartPolicy: { Condition } }
-  const start = { Name: fullName, TaskTemplate: { ContainerSpec: {}, ...restart }, Mode }
+  const bare = { Name: fullName, TaskTemplate: { ContainerSpec: {} }, Mode }
+  const start = applyAll(bare, listDefaultRestart(context, Mode))
   const spec = applyAll(start, [...settings.filter((each) => !isJoined(each)), ...joined])
   const withLabels = (path: readonly string[], more: JsonObject): Setting => [
     [...path, 'Labels'],
@@ -488,14 +487,20 @@ const CONDITIONS: Readonly<Record<string, string>> = {
   'on-failure': 'on-failure',
 }
 
-/** Returns the condition for restarts that applies unless the file sets another one. */
-function findDefaultRestart(context: ServiceContext, mode: Json): string | undefined {
+/** Returns the restart policy that applies unless the file sets another one. */
+function listDefaultRestart(context: ServiceContext, mode: Json): readonly Setting[] {
+  const { service } = context
   // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
-  if (isImplicitJob(context)) return 'none'
+  if (isImplicitJob(context)) return [[[...RESTART, 'Condition'], 'none']]
   const isJob = at(mode, 'ReplicatedJob') !== undefined || at(mode, 'GlobalJob') !== undefined
-  // As in Docker Compose, a program that ends with 0 is done. `restart_policy` has Swarm's defaults.
-  const hasPolicy = at(context.service, 'deploy', 'restart_policy') !== undefined
-  return isJob || hasPolicy ? undefined : 'on-failure'
+  // An empty `restart_policy` has Swarm's defaults.
+  const stated = at(service, 'restart') ?? at(service, 'deploy', 'restart_policy')
+  if (isJob || stated !== undefined) return []
+  // As in Docker Compose, a program that ends with 0 is done. But nobody wants a database to stay down.
+  return [
+    [[...RESTART, 'Condition'], 'on-failure'],
+    [extensionPath('TaskTemplate', 'RestartPolicy', 'RestartsServers'), true],
+  ]
 }
 
 /** Converts `restart`. As in Docker, `deploy.restart_policy` takes precedence if both are set. */

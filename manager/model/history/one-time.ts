@@ -2,10 +2,11 @@
  * Recognises a one-time service, such as a migration with `restart: "no"`. It is no job, but its
  * program ends by itself. Any change of its tasks runs it, so a rollback leaves its spec as it is.
  */
-import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { MINUTE_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { isWanted } from '../../../proto/task-state.ts'
+import { SERVES_MS } from '../../../rules/routes/declared-ports.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
 import { getReplicas } from '../autoscaling/replicas.ts'
@@ -17,8 +18,6 @@ import { getState } from '../task.ts'
 
 /** A one-time service may run for this long. That outlasts a drain. */
 export const RUN_MS: number = 120 * MINUTE_MS
-/** Some migrations open a port or start a server for a moment. */
-const SERVES_MS = 30 * SECOND_MS
 
 /**
  * Returns whether the service's program ends by itself. Its own `tasks` decide. If they do not tell, a

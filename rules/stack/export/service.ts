@@ -8,6 +8,7 @@ import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
 import { isRememberedLabel } from '../../../lib/docker/route-labels.ts'
 import { CONTAINER, PLACEMENT, RESOURCES } from '../../../lib/docker/spec-paths.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import {
   at,
   compact,
@@ -252,7 +253,7 @@ function exportDeploy(spec: Json): Json {
         reservations: exportResources(at(spec, ...RESOURCES, 'Reservations')),
       }),
     ),
-    restart_policy: exportRestart(at(spec, 'TaskTemplate', 'RestartPolicy')),
+    restart_policy: exportRestart(spec),
     placement: unlessEmpty(
       compact({
         constraints: at(placement, 'Constraints'),
@@ -311,13 +312,16 @@ function exportResources(amounts: Json): Json {
 }
 
 /** An empty policy stands for Swarm's defaults. A file without one would get those of Docker Compose. */
-function exportRestart(policy: Json): Json {
-  return compact({
+function exportRestart(spec: Json): Json {
+  const policy = at(spec, 'TaskTemplate', 'RestartPolicy')
+  const exported = compact({
     condition: at(policy, 'Condition'),
     delay: formatDuration(at(policy, 'Delay')),
     max_attempts: numberAt(policy, 'MaxAttempts') || undefined,
     window: formatDuration(at(policy, 'Window')),
   })
+  const { RestartsServers } = extensionsOf<'spec'>(spec).TaskTemplate?.RestartPolicy ?? {}
+  return RestartsServers && isEqual(exported, { condition: 'on-failure' }) ? undefined : exported
 }
 
 function exportExtensions(spec: Json, { stack }: Names): JsonObject {
