@@ -366,6 +366,13 @@ const restart: Shape<RestartPolicy> = object(emptyRestartPolicy, {
   RestartsServers: since(OWN, ofRestart.some('restartsServers', flag)),
 })
 
+/** Docker's client sends no policy for a file without one. The service keeps what tsswarm made of that file. */
+function keepRestart(json: unknown, before: unknown, version: number): unknown {
+  const { Condition, RestartsServers } = isObject(before) ? before : {}
+  const isOfCompose = json === undefined && version < OWN && RestartsServers === true
+  return restart.keep?.(isOfCompose ? { Condition } : json, before, version)
+}
+
 const ofDisconnect = fieldsOf<Disconnect>()
 const disconnect: Shape<Disconnect> = object(emptyDisconnect, {
   LostAfter: ofDisconnect.some('lostAfterMs', durationMs),
@@ -389,7 +396,7 @@ export const taskSpec: Shape<TaskSpec> = object(emptyTaskSpec, {
   PluginSpec: unsupported(),
   NetworkAttachmentSpec: unsupported(),
   Resources: ofTask.some('resources', maybe(requirements)),
-  RestartPolicy: ofTask.some('restart', maybe(restart)),
+  RestartPolicy: { ...ofTask.some('restart', maybe(restart)), keep: keepRestart },
   Disconnect: since(OWN, ofTask.some('disconnect', maybe(disconnect))),
   Placement: ofTask.some('placement', maybe(placement)),
   Networks: ofTask.some('networks', list(network, ['Target'])),

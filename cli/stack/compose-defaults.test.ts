@@ -38,6 +38,18 @@ test.each([
   expect(swarm.getService('app').spec?.task?.restart).toMatchObject({ restartsServers })
 })
 
+test('a service without a restart policy gets that of Compose only with its next new tasks', async () => {
+  await swarm.deploy('services:\n  app: { image: one, deploy: { restart_policy: {} } }')
+  const conditions: unknown[] = []
+
+  for (const image of ['one', 'two']) {
+    await swarm.deploy(`services:\n  app: { image: ${image} }`)
+    conditions.push(swarm.getService('app').spec?.task?.restart?.condition)
+  }
+
+  expect(conditions).toEqual([undefined, 'on-failure'])
+})
+
 test.each([
   ['', 5 * MINUTE_MS],
   ['start_period: 10s', 0],

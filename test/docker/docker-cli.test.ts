@@ -79,6 +79,25 @@ describe('docker', needing(findDockerInput()), () => {
     }
   })
 
+  test('docker stack deploy keeps the tasks of a stack that tsswarm has created', async () => {
+    const file = join(import.meta.dirname, 'transcripts/shop.yaml')
+    const swarm = await CliSwarm.start(new TestBackend({ ...SMALL_WORLD, networks: [INGRESS] }))
+    const listTasks = async (): Promise<string> =>
+      (await swarm.run('stack', 'ps', '-q', 'shop')).out
+    try {
+      await swarm.run('stack', 'deploy', '--resolve-image', 'never', '-f', file, 'shop')
+      const before = await listTasks()
+
+      const env = { PATH: process.env['PATH'], HOME: folder, DOCKER_CONFIG: folder }
+      const options = ['--detach=true', '--resolve-image', 'never', '-c', file, 'shop']
+      await run('docker', ['-H', swarm.host, 'stack', 'deploy', ...options], { env })
+
+      expect([before !== '', await listTasks()]).toEqual([true, before])
+    } finally {
+      await swarm.close()
+    }
+  })
+
   test('service update and rollback keep a schedule, and begin no run', async () => {
     const clusters = [cluster({ clusterVersion: CLUSTER_VERSION })]
     const swarm = await CliSwarm.start(new TestBackend({ ...SMALL_WORLD, clusters }))

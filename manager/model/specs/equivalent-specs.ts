@@ -109,12 +109,23 @@ export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): Service
       ? task.container
       : keepFields(old, task.container, CONTAINER)
   const wanted = { ...task, container }
+  const restart = onlyFollowsCompose(before.task, task) ? before.task.restart : task.restart
   return {
     ...spec,
-    task: onlyStopsCreating(before.task, wanted)
-      ? { ...wanted, container: container && { ...container, mounts: old?.mounts ?? [] } }
+    task: onlyStopsCreating(before.task, { ...wanted, restart })
+      ? { ...wanted, restart, container: container && { ...container, mounts: old?.mounts ?? [] } }
       : wanted,
   }
+}
+
+/**
+ * Returns whether the restart policy changes only from Swarm's default to that of a Compose file. That
+ * change too waits for one that replaces the tasks anyway.
+ */
+function onlyFollowsCompose(before: TaskSpec, { restart }: TaskSpec): boolean {
+  if (!restart?.restartsServers || restart.condition !== 'on-failure') return false
+  const ofSwarm = { ...restart, condition: 'any', restartsServers: false } as const
+  return isEqual(before.restart ?? emptyRestartPolicy, ofSwarm)
 }
 
 /**
