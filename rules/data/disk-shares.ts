@@ -13,7 +13,7 @@ export type FolderUse = {
   /** The name of the token. */
   readonly share: string
   readonly amount: number
-  /** Whether all of it counts. Otherwise its first measurement is its baseline, if it has none. */
+  /** If this is true, the folder's whole size counts. Otherwise only its growth beyond its baseline does. */
   readonly isWhole: boolean
 }
 
@@ -22,14 +22,14 @@ export type DiskRoom = Readonly<Record<'free' | 'used' | 'total', number>>
 
 /** The disk is measured again when this part of the shared room has changed. */
 const STEP_RATIO = 1 / 50
-/** A folder that has grown by less than this part of a step has not caused it. */
+/** A folder counts as growing only if it has gained this part of a step since the last measurement. */
 const WRITER_RATIO = 1 / 100
 
 export class DiskShares {
   /** The caller renews these while the disk has room, and keeps them through a restart. */
   readonly baselines: Map<string, number> = new Map()
   readonly #sharedMax: number
-  /** What each folder had taken at the last measurement. */
+  /** This map holds each folder's growth beyond its baseline, as of the last measurement. */
   #taken: ReadonlyMap<string, FolderUse> = new Map()
   #measuredUse: number | undefined
 

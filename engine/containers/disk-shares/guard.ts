@@ -57,19 +57,19 @@ export class DiskGuard {
     this.#provide((all) => this.#baselines.renew(all, () => !this.#isShort)),
   )
   readonly #stopping = new Set<string>()
-  /** The scopes whose files were deleted. `untilMs` is on the monotonic clock. */
+  /** A scope whose files were deleted starts no task before `untilMs`, a time on the monotonic clock. */
   readonly #paused = new Map<string, { readonly reason: string; readonly untilMs: number }>()
-  /** The volumes that were found since the disk is short. They count even when their tasks are gone. */
+  /** A volume stays in this list while the disk is short of room, so it counts after its tasks are gone. */
   #volumes: readonly Folder[] = []
   #isShort = false
-  /** When the disk last had room. */
+  /** The disk last had enough room at this wall-clock time. */
   #roomyAtMs = Date.now()
-  /** When the baselines are next renewed, on the monotonic clock. */
+  /** The baselines are measured again at this time on the monotonic clock. */
   #renewalMs = 0
   #hasNewFolders = false
   /** A look that fails leaves this set, so the next one measures again. */
   #isLookUnfinished = false
-  /** Why a scope has no share left, by the name of its token. */
+  /** This map holds the error message for each token that has used up its share. */
   #reasons: ReadonlyMap<string, string> = new Map()
   readonly #firstLook: Promise<void>
 
@@ -176,14 +176,17 @@ export class DiskGuard {
     return folders.filter(({ id }) => grown.has(id))
   }
 
-  /** The next measurement does not wait for a task's last seconds. */
+  /** Stops a task. If its container's own files have filled the disk, it deletes them. */
   async #stop(taskId: string, reason: string, grown: readonly Folder[]): Promise<void> {
     const { host, log, stop, stateDirectory } = this.#options
     log.warn({ task: taskId, reason }, 'stopping a task')
     this.#stopping.add(taskId)
     try {
       await stop(taskId, reason)
-      const scratch = grown.find(({ isScratch }) => isScratch)
+      // If a volume has filled the disk, deleting the container's files would free little.
+      const scratch = grown.find(
+        ({ isScratch, id, share }) => isScratch && this.#bytes.shares.findLargest(share)?.id === id,
+      )
       // While there is room, a user can still copy files out of the ended container.
       if (!scratch || (await this.#bytes.read(stateDirectory)).free >= FULL_BYTES) return
       this.#paused.set(scratch.share, { reason, untilMs: performance.now() + PAUSE_MS })
@@ -203,7 +206,7 @@ export class DiskGuard {
       await rm(this.#ballast, { force: true })
   }
 
-  /** Readies the node for the tasks that it has: it holds the ballast, and knows their volumes' sizes. */
+  /** Measures the baselines of the scoped tasks' volumes, and allocates the ballast if it is missing. */
   async #provide(measure: (volumes: readonly Folder[]) => Promise<void>): Promise<void> {
     const containers = await listScopedContainers(this.#options)
     const volumes = await listVolumeFolders(this.#options, containers)
