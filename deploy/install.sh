@@ -279,6 +279,7 @@ if [ "$uninstall" = yes ]; then
     done
     # Remove the slices without stopping them, because that would kill the containers.
     rm -f /etc/systemd/system/tsswarm.slice /etc/systemd/system/tsswarmd.slice
+    rm -rf /etc/systemd/system/tsswarm-.slice.d
     systemctl daemon-reload
   fi
   # Stop the daemon before its helper process, the keeper, or the daemon would start a new keeper.
@@ -417,8 +418,8 @@ put_docker
 remove_old_versions
 
 if has_systemd; then
-  for unit in $units tsswarm.slice tsswarmd.slice; do
-    install -m 0644 "$here/deploy/systemd/$unit" "/etc/systemd/system/$unit"
+  for unit in $units tsswarm.slice tsswarmd.slice tsswarm-.slice.d/share.conf; do
+    install -D -m 0644 "$here/deploy/systemd/$unit" "/etc/systemd/system/$unit"
     # After a power cut, systemd would take an empty file for a masked unit.
     sync "/etc/systemd/system/$unit"
   done

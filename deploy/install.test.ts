@@ -128,5 +128,6 @@ test('install.sh writes the release to the disk before it links it, and the unit
     'after: /etc/systemd/system/tsswarm.service',
     'after: /etc/systemd/system/tsswarm.slice',
     'after: /etc/systemd/system/tsswarmd.slice',
+    'after: /etc/systemd/system/tsswarm-.slice.d/share.conf',
   ])
 })

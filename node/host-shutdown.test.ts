@@ -92,7 +92,8 @@ test('systemd stops the daemon first, gives it enough time, and leaves the conta
 
   // The containers run in `tsswarm.slice`. If that unit had default dependencies, systemd would
   // stop it early in a host shutdown, along with all the containers.
-  expect(readSetting('tsswarm.slice', 'DefaultDependencies')).toEqual(['no'])
+  for (const slice of ['tsswarm.slice', 'tsswarm-.slice.d/share.conf'])
+    expect(readSetting(slice, 'DefaultDependencies')).toEqual(['no'])
   // systemd stops units in reverse start order. The daemon starts after its helper process (the
   // keeper) and after the network, so it stops before both.
   expect(readSetting('tsswarm.service', 'After')).toEqual(

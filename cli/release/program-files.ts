@@ -34,7 +34,7 @@ const FOLDERS: readonly (readonly [string, RegExp])[] = [
   ['deploy/hooks', /[^~]$/],
   ['deploy/host', /[^~]$/],
   ['deploy/monitoring', /\.(?:yml|json)$/],
-  ['deploy/systemd', /\.(?:service|slice)$/],
+  ['deploy/systemd', /\.(?:service|slice|conf)$/],
 ]
 const FILES = [
   'CHANGELOG.md',

@@ -65,8 +65,8 @@ export const ADDRESS_LABEL = 'io.tsswarm.address'
 const NETWORKS_LABEL = 'io.tsswarm.networks'
 /** This label contains the names of the mounted volumes, separated by spaces. */
 export const VOLUMES_LABEL = 'io.tsswarm.volumes'
-/** This label names the token toward whose share of the disk the container counts. */
-export const SHARE_LABEL = 'io.tsswarm.disk-share'
+/** This label names the token toward whose shares the container counts. */
+export const SHARE_LABEL = 'io.tsswarm.share'
 /** The container's stop signal. The tools nerdctl and ctr read this label too. */
 export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
 
@@ -175,7 +175,7 @@ export function newLabels(task: Task, facts: PreparedFacts): ReadonlyMap<string,
     [ADDRESS_LABEL, facts.address ?? ''],
     [NETWORKS_LABEL, formatNetworks(task, facts.networks)],
     [VOLUMES_LABEL, facts.volumes.join(' ')],
-    [SHARE_LABEL, task.diskShare],
+    [SHARE_LABEL, task.share],
   ])
 }
 

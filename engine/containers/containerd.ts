@@ -316,6 +316,7 @@ export class ContainerdRuntime implements Runtime {
       stateDirectory,
       rootsDirectory,
       store,
+      listPids: (id) => cgroups.listPids(id),
       stop: (id, reason) => {
         this.#lifecycle.blameHost(id, reason)
         return this.#processes.stop(id, { signal: undefined, graceMs: OVER_SHARE_GRACE_MS })
@@ -538,9 +539,7 @@ export class ContainerdRuntime implements Runtime {
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
       // registry.
       await this.#airgap?.imported(signal)
-      await this.#diskGuard.admit(task.diskShare, () =>
-        this.#preparation.prepare(task, signal, { onPull }),
-      )
+      await this.#diskGuard.admit(task, () => this.#preparation.prepare(task, signal, { onPull }))
     })
   }
 
@@ -592,6 +591,7 @@ export class ContainerdRuntime implements Runtime {
     return withRetriableErrors(`remove task ${taskId}`, async () => {
       requireTaskId(taskId)
       await this.#processes.remove(taskId)
+      this.#diskGuard.forget(taskId)
     })
   }
 

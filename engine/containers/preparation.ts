@@ -101,6 +101,8 @@ type Parts = {
 const RUNTIME_NAME = 'io.containerd.runc.v2'
 const SPEC_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Spec'
 const OPTIONS_TYPE = 'containerd.runc.v1.Options'
+/** When memory runs out, the kernel kills a process with this score first, however small it is. */
+const FIRST_VICTIM = 1_000
 
 export class Preparation {
   readonly #options: PreparationOptions
@@ -256,13 +258,13 @@ export class Preparation {
     const contents = this.#options.contents.listMounts(task.id, listFileTargets(container))
     const ociSpec = newSpec({
       task: spec,
-      container,
+      container: task.isOfPreview ? { ...container, oomScoreAdj: FIRST_VICTIM } : container,
       image: image.config,
       host: specHost,
       user,
       hostname,
       files,
-      cgroupsPath: cgroups.specPath(task.id),
+      cgroupsPath: cgroups.specPath(task.id, task.share),
       netnsPath: network.netnsPath,
       mounts: [...ociMounts, ...contents],
       rootPropagation: rootPropagation(mounts),

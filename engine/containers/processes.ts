@@ -220,6 +220,7 @@ export class Processes {
       { ...emptyCreateTaskRequest, containerId: taskId, rootfs, ...streams },
       inNamespace({ deadlineMs: CREATE_TIMEOUT_MS }),
     )
+    await this.#options.cgroups.limitShare(task.share)
   }
 
   /**

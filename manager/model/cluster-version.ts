@@ -26,7 +26,7 @@ export type NewBehaviour =
   | 'kept-mounts'
   | 'private-copies'
   | 'former-values'
-  | 'disk-shares'
+  | 'task-shares'
   | 'lasting-hostnames'
   | 'health-grace'
 

@@ -41,7 +41,7 @@ test.each([
   ['a token that is removed', 'gone', {}, 'gone'],
   ['a token without a scope', 'ci', {}, ''],
   ['the administrator', '', {}, ''],
-])('newTask() names the share of the disk for a service of %s', (_, name, scope, diskShare) => {
+])('newTask() names the share for a service of %s', (_, name, scope, share) => {
   const tokens = [{ ...emptyToken, id: 'ci', name: 'ci', ...scope }]
   const view = storeWith({ clusters: [cluster()], tokens }).view()
   const authors = { ofWorkload: [{ tokenId: name, narrowedTo: '', name }], ofNames: [] }
@@ -49,7 +49,7 @@ test.each([
 
   const made = newTask(deployed, { slot: 1, nodeId: '', desired: 'running' }, { ...stamp, view })
 
-  expect(made).toMatchObject({ diskShare })
+  expect(made).toMatchObject({ share })
 })
 
 test('newTask() uses the log driver of the swarm if its service has none', () => {

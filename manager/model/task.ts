@@ -29,6 +29,7 @@ import { isHeldBack } from './cluster-version.ts'
 import { isScheduled } from './mode.ts'
 import { keepsVolumes } from './mounts/kept-volumes.ts'
 import { getLastingHostname } from './mounts/lasting-hostname.ts'
+import { findStackName } from './stacks.ts'
 
 /**
  * Two timestamps for a task change, in milliseconds. `now` is the cluster time, which the leader
@@ -66,7 +67,10 @@ export type TaskOrigin = {
 export function newTask(
   service: Service,
   origin: TaskOrigin,
-  stamp: Stamp & { readonly random: Random; readonly view: Pick<View, 'clusters' | 'tokens'> },
+  stamp: Stamp & {
+    readonly random: Random
+    readonly view: Pick<View, 'clusters' | 'tokens' | 'stackSettings'>
+  },
 ): Task {
   assert((origin.slot === 0) === (origin.nodeId !== ''), 'a task has a slot or a node', {
     service: service.id,
@@ -74,6 +78,8 @@ export function newTask(
   })
   const before = origin.after?.createdClusterMs ?? -1
   const [cluster] = stamp.view.clusters.list()
+  const [settings] = stamp.view.stackSettings.by('stack', findStackName(service) ?? '')
+  const hasShares = !isHeldBack(stamp.view, 'task-shares')
   return {
     ...emptyTask,
     meta: emptyMeta,
@@ -96,7 +102,8 @@ export function newTask(
     canary: origin.replaces?.canary ?? false,
     scheduled: isScheduled(service),
     keepsVolumes: keepsVolumes(service.spec) && !isHeldBack(stamp.view, 'kept-mounts'),
-    diskShare: isHeldBack(stamp.view, 'disk-shares') ? '' : getDiskShare(stamp.view, service),
+    share: hasShares ? getShare(stamp.view, service) : '',
+    isOfPreview: hasShares && settings?.preview !== undefined,
     hostname: isHeldBack(stamp.view, 'lasting-hostnames')
       ? ''
       : getLastingHostname(service, origin.slot, origin.after ?? origin.replaces),
@@ -114,7 +121,7 @@ function getHealthGraceMs({ isFromCompose, spec }: Service): number {
 }
 
 /** Returns the token with a scope that has chosen what the service runs. Its removal lifts no limit. */
-function getDiskShare(view: Pick<View, 'tokens'>, { history }: Service): string {
+function getShare(view: Pick<View, 'tokens'>, { history }: Service): string {
   const author = history[0]?.authors?.ofWorkload.find(({ tokenId }) => {
     const token = view.tokens.get(tokenId)
     return token === undefined ? tokenId !== '' : isScoped(token)

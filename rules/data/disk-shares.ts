@@ -42,6 +42,11 @@ export class DiskShares {
     return room.free < this.#getShared(room)
   }
 
+  /** Returns whether a writer was stopped too late. One that is stopped in time leaves nearly half of the shared part. */
+  isOverrun(room: DiskRoom): boolean {
+    return room.free < this.#getShared(room) / 3
+  }
+
   /** Returns whether the folders should be measured. With enough room, it forgets what they took. */
   observe(room: DiskRoom): boolean {
     if (this.isShort(room)) {

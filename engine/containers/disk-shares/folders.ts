@@ -23,14 +23,18 @@ export type FolderSources = {
   /** The folder of the root file systems that have a size. */
   readonly rootsDirectory: string
   readonly store: Pick<VolumeStore, 'list'>
+  readonly listPids: (taskId: string) => readonly number[]
 }
 
 export type Folder = Omit<FolderUse, 'amount'> & {
   readonly path: string
-  /** The running task that can write to the folder. */
-  readonly writerId?: string | undefined
-  /** Whether it holds a container's own files, which no later task uses. */
-  readonly isScratch?: boolean
+  readonly taskId: string
+  /** Whether that task runs, and can write to the folder. */
+  readonly isWriting: boolean
+  /** No later task uses a container's own files, which are `scratch`. */
+  readonly kind?: 'scratch' | 'volume'
+  /** If this is set, the "folder" stands for the deleted files that these processes hold on the disk of `path`. */
+  readonly holders?: readonly number[]
 }
 
 type Place = Omit<Folder, 'id'>
@@ -52,19 +56,23 @@ export async function listVolumeFolders(
     const named = `volume ${name} with 'tsswarm --node ${hostname()} volume rm ${name}', as an administrator`
     return taskIds
       .flatMap((id) => users.get(id) ?? [])
-      .map((user) => ({ ...user, path, isWhole, description: isWhole ? user.description : named }))
+      .map((user): Place => {
+        const description = isWhole ? user.description : named
+        return { ...user, path, isWhole, description, kind: 'volume' }
+      })
   })
   return identify(sources, places)
 }
 
-/** Returns the containers' own files and logs, and the layers of their images that came after `sinceMs`. */
+/** Returns the containers' own files, deleted files and logs, and the layers of their images that came after `sinceMs`. */
 export async function listContainerFolders(
   sources: FolderSources,
   containers: readonly Container[],
   sinceMs: number,
 ): Promise<readonly Folder[]> {
-  const { client, host, rootsDirectory } = sources
+  const { client, host, rootsDirectory, stateDirectory, listPids } = sources
   const places: Place[] = []
+  const deleted: Folder[] = []
   for (const container of containers) {
     const { id, snapshotter, snapshotKey: key } = container
     const user = readUser(container)
@@ -74,14 +82,15 @@ export async function listContainerFolders(
     const mounts = reply?.mounts ?? []
     for (const path of listLowerDirs(mounts))
       if ((await stat(dirname(path))).mtimeMs > sinceMs)
-        places.push({ ...user, writerId: undefined, path, isWhole: true })
+        places.push({ ...user, isWriting: false, path, isWhole: true })
     const root = findUpperDir(mounts) ?? mounts[0]?.source
-    if (root !== undefined) places.push({ ...user, path: root, isWhole: true, isScratch: true })
+    if (root !== undefined) places.push({ ...user, path: root, isWhole: true, kind: 'scratch' })
     places.push({ ...user, path: join(rootsDirectory, id), isWhole: true })
     // Earlier logs do not count, because most tasks have some.
     places.push({ ...user, path: join(host.facts.logDirectory, id), isWhole: false })
+    deleted.push({ ...user, id, path: stateDirectory, isWhole: true, holders: listPids(id) })
   }
-  return identify(sources, places)
+  return [...(await identify(sources, places)), ...deleted]
 }
 
 /** Leaves out folders that are gone, and volumes with a file system of their own, whose room is reserved. */
@@ -98,11 +107,11 @@ export async function identify(
   return folders
 }
 
-function readUser(container: Container): Pick<Folder, 'share' | 'writerId' | 'description'> {
-  const isRunning = readVolumeUser(container).state === 'started'
+function readUser(container: Container): Omit<Place, 'path' | 'isWhole'> {
   return {
     share: container.labels.get(SHARE_LABEL) ?? '',
     description: `service ${container.labels.get(SERVICE_NAME_LABEL)}`,
-    writerId: isRunning ? container.id : undefined,
+    taskId: container.id,
+    isWriting: readVolumeUser(container).state === 'started',
   }
 }

@@ -4,7 +4,8 @@
  * beyond their share, and refuses new ones. `rules/data/disk-shares.ts` decides.
  *
  * A quick writer can fill the disk before it is stopped. The node then deletes the container's own
- * files. If that is not enough, it deletes a file of ballast, so that its manager can store commands.
+ * files, and frees the room that a volume's files have allocated but not written. If that is not
+ * enough, it deletes a file of ballast, so that its manager can store commands.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
@@ -14,8 +15,10 @@ import { MIB } from '../../../lib/amount.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
+import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { Task } from '../../../proto/gen/objects.ts'
 import { makeRoom } from '../../runtime/expendable-files.ts'
 import { eraseFolder, runCommand } from '../../volumes/commands.ts'
 import { Baselines } from './baselines.ts'
@@ -28,17 +31,19 @@ import {
   listVolumeFolders,
 } from './folders.ts'
 import { Meter } from './meter.ts'
+import { releaseUnwritten } from './unwritten.ts'
 
 export type DiskGuardOptions = FolderSources & {
   readonly log: Log
   readonly stop: (taskId: string, reason: string) => Promise<void>
 }
 
+/** `untilMs` is a time on the monotonic clock. */
+type Pause = { readonly reason: string; readonly lengthMs: number; readonly untilMs: number }
+
 const LOOK_MS = 500
 /** A task waits at most this long for the baselines of its volumes. An empty one takes a moment. */
 const BASELINE_WAIT_MS = 1_000
-/** A scope whose files were deleted has room again, but it would fill the disk again at once. */
-const PAUSE_MS = MINUTE_MS
 const BALLAST_BYTES_MAX = 128 * MIB
 /** A larger ballast would end the shortage when it goes, and so give the scope a new share. */
 const BALLAST_RATIO_MAX = 1 / 40
@@ -56,10 +61,14 @@ export class DiskGuard {
   readonly #renewals = new CoalescedRuns(() =>
     this.#provide((all) => this.#baselines.renew(all, () => !this.#isShort)),
   )
-  readonly #stopping = new Set<string>()
-  /** A scope whose files were deleted starts no task before `untilMs`, a time on the monotonic clock. */
-  readonly #paused = new Map<string, { readonly reason: string; readonly untilMs: number }>()
-  /** A volume stays in this list while the disk is short of room, so it counts after its tasks are gone. */
+  /** Two runs of `releaseUnwritten` would keep each other from the same file. */
+  readonly #freeing = new KeyedLock()
+  #stoppingCount = 0
+  /** This map names the service and the version of each task. */
+  readonly #versions = new Map<string, string>()
+  /** A version whose room was freed would fill the disk again at once, so its next task must wait. */
+  readonly #pauses = new Map<string, Pause>()
+  /** A volume stays in this list until the baselines are renewed, so it counts after its tasks are gone. */
   #volumes: readonly Folder[] = []
   #isShort = false
   /** The disk last had enough room at this wall-clock time. */
@@ -85,15 +94,23 @@ export class DiskGuard {
   }
 
   /** Runs `prepare`, or throws SwarmError `resource-exhausted` if the task's scope has no share left. */
-  async admit(share: string, prepare: () => Promise<void>): Promise<void> {
+  async admit(task: Task, prepare: () => Promise<void>): Promise<void> {
+    const { id, share, serviceId, specVersion } = task
     if (share === '') return prepare()
     await raceTimeout(this.#firstLook, BASELINE_WAIT_MS)
-    const { untilMs = 0, reason: former } = this.#paused.get(share) ?? {}
+    const version = `${serviceId} ${specVersion}`
+    const { untilMs = 0, reason: former } = this.#pauses.get(version) ?? {}
     const reason = performance.now() < untilMs ? former : this.#reasons.get(share)
     if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
     await prepare()
+    this.#versions.set(id, version)
     this.#hasNewFolders = true
     await raceTimeout(this.#logFailure(this.#additions.request()), BASELINE_WAIT_MS)
+  }
+
+  /** The task's container is removed. */
+  forget(taskId: string): void {
+    this.#versions.delete(taskId)
   }
 
   listWarnings(): readonly string[] {
@@ -136,10 +153,9 @@ export class DiskGuard {
       const left = await meter.read(stateDirectory)
       for (const [share, taken] of shares.listExceeded(left))
         reasons.set(share, describe(meter, share, taken, left.free))
-      for (const [taskId, folders] of Map.groupBy(writers, ({ writerId }) => writerId)) {
-        const reason = reasons.get(folders[0]?.share ?? '')
-        if (taskId && reason && !this.#stopping.has(taskId))
-          void this.#stop(taskId, reason, folders)
+      for (const [share, folders] of Map.groupBy(writers, (each) => each.share)) {
+        const reason = reasons.get(share)
+        if (reason !== undefined) void this.#stop(share, reason, folders)
       }
     }
     this.#reasons = reasons
@@ -152,9 +168,9 @@ export class DiskGuard {
     const isDue = this.#isShort || performance.now() >= this.#renewalMs
     this.#isShort = false
     this.#roomyAtMs = Date.now()
-    this.#volumes = []
     if (!isDue) return
     this.#renewalMs = performance.now() + HOUR_MS
+    this.#volumes = []
     void this.#logFailure(this.#renewals.request())
   }
 
@@ -163,46 +179,63 @@ export class DiskGuard {
     const sources = this.#options
     const containers = await listScopedContainers(sources)
     if (containers.length > 0) await makeRoom(sources.stateDirectory)
-    const former = this.#volumes.map((each) => ({ ...each, writerId: undefined }))
-    const used = await listVolumeFolders(sources, containers)
-    const unused = (await identify(sources, former)).filter(({ id }) =>
-      used.every((each) => each.id !== id),
-    )
-    this.#volumes = [...unused, ...used]
+    this.#noteVolumes(await listVolumeFolders(sources, containers))
     const own = await listContainerFolders(sources, containers, this.#roomyAtMs)
-    const folders = [...own, ...this.#volumes]
+    const folders = [...own, ...(await identify(sources, this.#volumes))]
     const uses = await meter.measureQuickly(folders, hasChanged)
     const grown = meter.shares.record(await meter.read(sources.stateDirectory), uses)
     return folders.filter(({ id }) => grown.has(id))
   }
 
-  /** Stops a task. If its container's own files have filled the disk, it deletes them. */
-  async #stop(taskId: string, reason: string, grown: readonly Folder[]): Promise<void> {
+  #noteVolumes(used: readonly Folder[]): void {
+    const unused = this.#volumes.filter(({ path }) => used.every((each) => each.path !== path))
+    this.#volumes = [...unused.map((each) => ({ ...each, isWriting: false })), ...used]
+  }
+
+  /** Stops the writers of a scope's folders. If they have gone far beyond its share, it frees what it can. */
+  async #stop(share: string, reason: string, grown: readonly Folder[]): Promise<void> {
     const { host, log, stop, stateDirectory } = this.#options
-    log.warn({ task: taskId, reason }, 'stopping a task')
-    this.#stopping.add(taskId)
+    const { shares } = this.#bytes
+    const isOverrun = async () => shares.isOverrun(await this.#bytes.read(stateDirectory))
+    // If a volume has filled the disk, deleting a container's files would free little.
+    const largestId = shares.findLargest(share)?.id
+    const scratch = grown.find(({ kind, id }) => kind === 'scratch' && id === largestId)
+    const volumes = new Set(grown.flatMap(({ kind, path }) => (kind === 'volume' ? path : [])))
+    const tasks = new Set(grown.flatMap(({ taskId, isWriting }) => (isWriting ? taskId : [])))
+    const sinceMs = this.#roomyAtMs
+    this.#stoppingCount++
     try {
-      await stop(taskId, reason)
-      // If a volume has filled the disk, deleting the container's files would free little.
-      const scratch = grown.find(
-        ({ isScratch, id, share }) => isScratch && this.#bytes.shares.findLargest(share)?.id === id,
-      )
-      // While there is room, a user can still copy files out of the ended container.
-      if (!scratch || (await this.#bytes.read(stateDirectory)).free >= FULL_BYTES) return
-      this.#paused.set(scratch.share, { reason, untilMs: performance.now() + PAUSE_MS })
-      await eraseFolder(host, scratch.path)
-      await mkdir(scratch.path)
+      if (await isOverrun()) for (const { taskId } of grown) this.#pause(taskId, reason)
+      if (tasks.size > 0) log.warn({ tasks: [...tasks], reason }, 'stopping tasks')
+      await Promise.all([...tasks].map((id) => stop(id, reason)))
+      await this.#freeing.run(share, async () => {
+        for (const path of volumes)
+          if (await isOverrun()) await releaseUnwritten(host, path, sinceMs)
+        // While there is room, a user can still copy files out of the ended container.
+        if (!scratch || !(await isOverrun())) return
+        await eraseFolder(host, scratch.path)
+        await mkdir(scratch.path)
+      })
     } catch (error) {
-      log.warn({ task: taskId, error }, 'a task could not be stopped, or its files not deleted')
+      log.warn({ reason, error }, 'a task could not be stopped, or its room not freed')
     } finally {
-      this.#stopping.delete(taskId)
+      this.#stoppingCount--
     }
+  }
+
+  /** The first pause takes a minute. Each further one takes twice as long, up to an hour. */
+  #pause(taskId: string, reason: string): void {
+    const version = this.#versions.get(taskId)
+    const former = this.#pauses.get(version ?? '') ?? { lengthMs: MINUTE_MS / 2, untilMs: 0 }
+    if (version === undefined || performance.now() < former.untilMs) return
+    const lengthMs = Math.min(2 * former.lengthMs, HOUR_MS)
+    this.#pauses.set(version, { reason, lengthMs, untilMs: performance.now() + lengthMs })
   }
 
   /** A task that is still being stopped would take this room too. */
   async #dropBallastIfFull(): Promise<void> {
     const { used, total } = await this.#bytes.read(this.#options.stateDirectory)
-    if (total - used < FULL_BYTES && this.#stopping.size === 0)
+    if (total - used < FULL_BYTES && this.#stoppingCount === 0)
       await rm(this.#ballast, { force: true })
   }
 
@@ -210,6 +243,7 @@ export class DiskGuard {
   async #provide(measure: (volumes: readonly Folder[]) => Promise<void>): Promise<void> {
     const containers = await listScopedContainers(this.#options)
     const volumes = await listVolumeFolders(this.#options, containers)
+    this.#noteVolumes(volumes)
     const { total } = await this.#bytes.read(this.#options.stateDirectory)
     const bytes = Math.floor(Math.min(BALLAST_BYTES_MAX, total * BALLAST_RATIO_MAX))
     const measuring = measure(volumes.filter(({ isWhole }) => !isWhole))

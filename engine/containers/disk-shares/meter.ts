@@ -3,7 +3,8 @@ import { statfs } from 'node:fs/promises'
 import { formatBytes, MIB } from '../../../lib/amount.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { type DiskRoom, DiskShares } from '../../../rules/data/disk-shares.ts'
-import { type Commands, countFiles, measureDiskUse } from '../../volumes/commands.ts'
+import { type Commands, countFiles, measureDiskUse, toTakenBytes } from '../../volumes/commands.ts'
+import { listDeletedFiles } from './deleted-files.ts'
 import type { Folder } from './folders.ts'
 
 /** `isWanted` says that the disk has changed since the folder's last walk began. */
@@ -37,8 +38,11 @@ export class Meter {
     return this.unit === 'bytes' ? formatBytes(amount) : `${amount} files`
   }
 
-  measure({ path }: Folder): Promise<number> {
-    return (this.unit === 'bytes' ? measureDiskUse : countFiles)(this.#host, path)
+  async measure({ path, holders }: Folder): Promise<number> {
+    const isBytes = this.unit === 'bytes'
+    if (holders === undefined) return (isBytes ? measureDiskUse : countFiles)(this.#host, path)
+    const files = await listDeletedFiles(holders, path)
+    return isBytes ? files.reduce((sum, file) => sum + toTakenBytes(file), 0) : files.length
   }
 
   /** A large folder gets its last known amount, and is left out until it has one. */

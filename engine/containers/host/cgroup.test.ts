@@ -36,6 +36,20 @@ test('the cgroup path has the driver’s format', () => {
   expect(newCgroups('systemd', unified).specPath('t1')).toBe('tsswarm.slice:tsswarm-h:t1')
 })
 
+test.each<[Driver, RegExp, string]>([
+  ['cgroupfs', /^\/tsswarm\/h\/(share_\w+)\/t1$/, 'tsswarm/h/$1/t1'],
+  ['systemd', /^(tsswarm-share_\w+\.slice):tsswarm-h:t1$/, 'tsswarm.slice/$1/tsswarm-h-t1.scope'],
+])('with %s, a container of a scope is found in the cgroup of its share', (driver, form, path) => {
+  const [own = '', other] = ['shop-ci', 'shop-pr'].map((share) =>
+    newCgroups(driver, unified).specPath('t1', share),
+  )
+  const files = { ...unified, [`${own.replace(form, path)}/cgroup.procs`]: '7\n' }
+
+  expect(own).toMatch(form)
+  expect(other).not.toBe(own)
+  expect(newCgroups(driver, files).listPids('t1')).toEqual([7])
+})
+
 test.each<[Driver, Readonly<Record<string, string>>, number | undefined]>([
   ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 0\noom_kill 1\n' }, 1],
   ['cgroupfs', { 'memory/tsswarm/h/t1/memory.oom_control': 'under_oom 1\noom_kill 0\n' }, 0],

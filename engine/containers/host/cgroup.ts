@@ -2,11 +2,15 @@
  * Manages container cgroups for cgroup v1 and v2, with either the cgroupfs or the systemd driver.
  * This file builds cgroup paths and detects OOM kills. It also kills all processes in a cgroup if
  * the container's containerd shim is gone.
+ *
+ * The containers of a token with a scope share a parent cgroup. So the kernel gives all of them
+ * together the weight of one container, and limits the sum of their processes.
  */
+import { hash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { totalmem } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MIB } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -28,6 +32,8 @@ export type CgroupOptions = {
 
 /** With cgroup v1, containers leave this much memory to the host, or a third if that is less. */
 const HOST_BYTES: number = 768 * MIB
+/** Matches the names that `#nameShare` gives. */
+const SHARE = /^(?:tsswarm-)?share_/
 const KILL_ROUNDS = 50
 const ROUND_MS = 20
 /** The paths that show each feature with cgroup v1. */
@@ -65,9 +71,31 @@ export class Cgroups {
   }
 
   /** Returns the container's cgroup path in OCI runtime spec format. */
-  specPath(taskId: string): string {
+  specPath(taskId: string, share = ''): string {
     const { driver, parent } = this.#options
-    return driver === 'systemd' ? `${parent}:${taskId}` : `${parent}/${taskId}`
+    const group = this.#nameShare(share)
+    if (driver === 'cgroupfs') return join(parent, group, taskId)
+    const [slice, prefix] = parent.split(':')
+    return `${group || slice}:${prefix}:${taskId}`
+  }
+
+  /**
+   * Lets a scope's containers have half of the host's processes and threads. Their cgroup must exist.
+   * With systemd, `deploy/systemd/tsswarm-.slice.d` does the same.
+   */
+  async limitShare(share: string): Promise<void> {
+    if (share === '' || this.#options.driver === 'systemd') return
+    const file = join(this.rootOf('pids'), this.parentPath, this.#nameShare(share), 'pids.max')
+    const limits = ['pid_max', 'threads-max'].map((name) => readText(`/proc/sys/kernel/${name}`))
+    if (existsSync(file))
+      await writeFile(file, String(Math.floor(Math.min(...limits.map(Number)) / 2)))
+  }
+
+  /** A digest stands for the token's name, because systemd nests slices at each dash. */
+  #nameShare(share: string): string {
+    if (share === '') return ''
+    const name = `share_${hash('sha256', share).slice(0, 12)}`
+    return this.#options.driver === 'systemd' ? `tsswarm-${name}.slice` : name
   }
 
   /** The path of the cgroup that holds all containers. */
@@ -252,22 +280,30 @@ export class Cgroups {
    */
   #folders(taskId: string, hierarchy?: string): readonly string[] {
     const { root } = this.#options
-    const path = this.#relativePath(taskId)
+    const { parentPath } = this
+    const name = this.#nameContainer(taskId)
     const roots =
       this.version === 2
         ? [root]
         : readdirSync(root)
-            .filter((name) => hierarchy === undefined || name === hierarchy)
-            .map((name) => join(root, name))
-    return roots.map((each) => join(each, path)).filter((folder) => existsSync(folder))
+            .filter((each) => hierarchy === undefined || each === hierarchy)
+            .map((each) => join(root, each))
+    return roots.flatMap((each) => findContainer(join(each, parentPath), name) ?? [])
   }
 
-  #relativePath(taskId: string): string {
+  #nameContainer(taskId: string): string {
     const { driver, parent } = this.#options
-    if (driver === 'cgroupfs') return join(parent, taskId)
-    const [slice = '', prefix = ''] = parent.split(':')
-    return join(slice, `${prefix}-${taskId}.scope`)
+    return driver === 'cgroupfs' ? taskId : `${parent.split(':')[1]}-${taskId}.scope`
   }
+}
+
+/** Looks for a container's cgroup in `parent`, and then in the cgroups of the scopes. */
+function findContainer(parent: string, name: string): string | undefined {
+  const findIn = (folders: readonly string[]): string | undefined =>
+    folders.map((folder) => join(folder, name)).find((folder) => existsSync(folder))
+  return (
+    findIn([parent]) ?? findIn(listChildren(parent).filter((each) => SHARE.test(basename(each))))
+  )
 }
 
 /**

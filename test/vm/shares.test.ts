@@ -1,0 +1,60 @@
+/** Tests the shares of a token with a scope, with systemd, cgroup v2 and the reserve that ext4 keeps for root. */
+import { beforeAll, expect, test } from 'vitest'
+import { type Server, useServers } from './server.ts'
+import { DEBIAN_13 } from './systems.ts'
+
+const bootServer = useServers({ prefix: 'tsvh', number: 103 })
+let server: Server
+
+const sh = (script: string): Promise<string> => server.machine.sh(script)
+const deploy = (name: string, options: string, script: string): Promise<string> =>
+  sh(`TSSWARM_TOKEN=$(cat token) tsswarm service create -d --no-resolve-image --name pr_${name} \\
+    --label com.docker.stack.namespace=pr ${options} nginx:1 sh -c '${script}'`)
+const readFree = async (): Promise<number> => Number(await sh('stat -f -c %a /var/lib/tsswarm'))
+
+beforeAll(async () => {
+  server = await bootServer(DEBIAN_13, 2)
+  await server.install()
+  await sh(`tsswarm init --dispatcher-heartbeat 10s
+    tsswarm image load --input nginx-1.tar
+    tsswarm token create pr --role deploy --stack pr | grep -o 'TSWTKN[^ ]*' | head -1 >token`)
+})
+
+test("a token's tasks are in one slice, which has half of the processes and outlasts the daemon's stop", async () => {
+  await deploy('idle', '--replicas 2', 'exec sleep 9999')
+  const scopes = 'cd /sys/fs/cgroup/tsswarm.slice; ls -d tsswarm-share_*.slice/*.scope | wc -l'
+  await expect.poll(() => sh(scopes)).toBe('2')
+
+  const [limit, threads, ...rest] = (
+    await sh(`cd /sys/fs/cgroup/tsswarm.slice; cat tsswarm-share_*/pids.max /proc/sys/kernel/threads-max
+      systemctl show --property DefaultDependencies tsswarm-share_*`)
+  ).split('\n')
+
+  expect(Number(limit) / Number(threads)).toBeCloseTo(0.5)
+  expect(rest).toEqual(['DefaultDependencies=no'])
+  await expect
+    .poll(() => sh('tsswarm top $(tsswarm ps -q | head -1) || true'))
+    .toContain('sleep 9999')
+  await sh('tsswarm service rm pr_idle')
+})
+
+test('room that root in a task has allocated comes back, and the data stays', async () => {
+  const before = await readFree()
+
+  await deploy(
+    'all',
+    '--mount source=pr_all,target=/data',
+    'echo first >/data/log; fallocate -l 900G /data/log; exec sleep 9999',
+  )
+
+  await expect
+    .poll(() => sh('tsswarm service ps --no-trunc pr_all || true'))
+    .toMatch(/Rejected.*used up their share/)
+  await sh('tsswarm service rm pr_all')
+  await expect.poll(readFree).toBeGreaterThan(0.9 * before)
+  expect(
+    await sh(
+      'head -c 5 /var/lib/tsswarm/volumes/*/pr_all/_data/log /var/lib/tsswarm/volumes/pr_all/_data/log 2>/dev/null | tail -1',
+    ),
+  ).toBe('first')
+})
