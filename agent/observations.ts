@@ -7,7 +7,7 @@
 import type { Look, Observation } from '../engine/runtime/observation.ts'
 import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
 import { isEqual } from '../lib/equal.ts'
-import { emptyActivity } from '../proto/gen/objects.ts'
+import { type Activity, emptyActivity } from '../proto/gen/objects.ts'
 import { isTerminal } from '../proto/task-state.ts'
 import { LISTENING_PORTS_MAX } from '../rules/node-reports.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
@@ -71,11 +71,10 @@ export class Observations {
   /** Returns the record with what was seen. */
   note(record: TaskRecord, seen: Observation, nowMs: number): TaskRecord {
     if (isTerminal(record.status.state)) return record
-    return withObservation(
-      record,
-      seen,
-      this.#get(record, nowMs).unanswered.list(record, seen, nowMs),
-    )
+    const { unanswered } = this.#get(record, nowMs)
+    const unansweredPorts = unanswered.list(record, seen, nowMs)
+    const silence = unanswered.findSilence(record, seen)
+    return withObservation(record, seen, { unansweredPorts, silence })
   }
 
   /** Ends a look. `record` already has what was seen, and is undefined if the task is gone. */
@@ -114,7 +113,7 @@ export class Observations {
 function withObservation(
   record: TaskRecord,
   seen: Observation,
-  unansweredPorts: readonly number[],
+  { unansweredPorts, silence }: Pick<Activity, 'unansweredPorts' | 'silence'>,
 ): TaskRecord {
   const { status } = record
   const before = status.activity ?? emptyActivity
@@ -124,13 +123,13 @@ function withObservation(
     ports.length > 0 ? ports.slice(0, LISTENING_PORTS_MAX) : before.listeningPorts
   const writes = listVolumeMounts(record.task).some(({ isWritable }) => isWritable)
   const volumeUse = writes && listeningPorts.length > 0 ? WRITES : ''
-  const activity = { listeningPorts, volumeUse, unansweredPorts }
+  const activity = { listeningPorts, volumeUse, unansweredPorts, silence }
   return isEqual(activity, before) ? record : { ...record, status: { ...status, activity } }
 }
 
 function begin(watched: Watched, { task, status }: TaskRecord): Look {
   watched.isUnderWay = true
-  return { task, pid: status.container?.pid ?? 0 }
+  return { task, pid: status.container?.pid ?? 0, untried: watched.unanswered.listUntried(task) }
 }
 
 function isObservable({ task, status, container }: TaskRecord): boolean {

@@ -202,6 +202,21 @@ test('a closed published port is reported, but not that of a slow starter or dur
   expect([untilLook(), untilLook()]).toEqual([[], [5_672]])
 })
 
+test('a task is silent until a published port has answered, whatever it listens on', () => {
+  const ports = [80, 443].map((targetPort) => ({ ...emptyPortConfig, targetPort }))
+  const scene = new Scene({ ...PLAIN, triesPorts: true, endpoint: { ...emptyEndpointSpec, ports } })
+  const readAfter = (ms: number, ...answered: readonly number[]) => {
+    scene.seen = { ports: [80], localPorts: [], trial: { answered, listeners: ['10.0.2.7:80'] } }
+    scene.readAfter(ms)
+    return scene.status?.activity
+  }
+
+  expect(readAfter(1_000)?.silence).toEqual({ listeners: ['10.0.2.7:80'] })
+  expect(readAfter(330_000)?.unansweredPorts).toEqual([80, 443])
+  expect(readAfter(31_000, 80)).toMatchObject({ silence: undefined, unansweredPorts: [443] })
+  expect(readAfter(31_000)).toMatchObject({ silence: undefined, unansweredPorts: [443] })
+})
+
 test('a leader of the previous release gets no second writer, and learns why', () => {
   const mounts = [{ ...emptyMount, type: 'volume' as const, source: 'data', target: '/data' }]
   const old = { ...PLAIN, spec: { ...emptyTaskSpec, container: { ...emptyContainerSpec, mounts } } }

@@ -1,14 +1,14 @@
 /**
- * Finds the published TCP ports on which a running task does not listen, although it has had the time.
+ * Finds the published TCP ports on which a running task does not answer, although it has had the time.
  * `observations.ts` reports them, and `manager/problems/ports.ts` makes them a problem.
  */
 import type { Observation } from '../engine/runtime/observation.ts'
-import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
-import { listPublishedTargets } from '../rules/routes/declared-ports.ts'
+import { SECOND_MS } from '../lib/clock.ts'
+import type { Silence, Task } from '../proto/gen/objects.ts'
+import { LISTENERS_MAX } from '../rules/node-reports.ts'
+import { FIRST_ANSWER_MS, listPublishedTargets } from '../rules/routes/declared-ports.ts'
 import type { TaskRecord } from './task.ts'
 
-/** A program gets this long to open a port for the first time. */
-const START_MS = 5 * MINUTE_MS
 /** A program may close a port for this long, as in a reload. A closed port is looked at this often. */
 const GAP_MS = 30 * SECOND_MS
 
@@ -17,14 +17,28 @@ export class UnansweredPorts {
   #dueMs: ReadonlyMap<number, number> = new Map()
   readonly #wereOpen = new Set<number>()
 
-  list({ task, status }: TaskRecord, { ports }: Observation, nowMs: number): readonly number[] {
+  /** Returns the ports to which the next look connects. */
+  listUntried({ triesPorts, endpoint }: Task): readonly number[] {
+    const published = triesPorts ? listPublishedTargets(endpoint?.ports ?? []) : []
+    return published.filter((port) => !this.#wereOpen.has(port))
+  }
+
+  /** Returns where the task listens if no port has answered yet. `list` must have had this observation. */
+  findSilence({ status }: TaskRecord, { trial }: Observation): Silence | undefined {
+    if (this.#wereOpen.size > 0) return undefined
+    return trial ? { listeners: trial.listeners.slice(0, LISTENERS_MAX) } : status.activity?.silence
+  }
+
+  list({ task, status }: TaskRecord, seen: Observation, nowMs: number): readonly number[] {
+    const { ports, trial } = seen
     const reported = status.activity?.unansweredPorts ?? []
     if (ports === undefined) return reported
     const published = listPublishedTargets(task.endpoint?.ports ?? [])
-    for (const port of published) if (ports.includes(port)) this.#wereOpen.add(port)
-    const closed = published.filter((port) => !ports.includes(port))
+    for (const port of published)
+      if ((trial?.answered ?? ports).includes(port)) this.#wereOpen.add(port)
+    const closed = published.filter((port) => !ports.includes(port) || !this.#wereOpen.has(port))
     const findDueMs = (port: number): number =>
-      this.#dueMs.get(port) ?? nowMs + (this.#wereOpen.has(port) ? GAP_MS : START_MS)
+      this.#dueMs.get(port) ?? nowMs + (this.#wereOpen.has(port) ? GAP_MS : FIRST_ANSWER_MS)
     this.#dueMs = new Map(closed.map((port) => [port, findDueMs(port)]))
     // A health check decides for itself how long a start may take.
     if (status.state !== 'running') return []

@@ -18,6 +18,8 @@ export const CLEAN_UP_CANDIDATES_MAX = 1_000
 export const EXPOSED_PORTS_MAX = 16
 /** The most ports that a node reports a task to listen on. The lowest ones count. */
 export const LISTENING_PORTS_MAX = 16
+/** The most addresses that a node names for a task whose published ports do not answer. */
+export const LISTENERS_MAX = 5
 
 /** A node reports its health at least this often. The other managers must miss a manager sooner. */
 export const HEALTH_REPORT_MS = { worker: 10_000, manager: 4_000 } as const

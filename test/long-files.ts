@@ -58,6 +58,7 @@ const SECONDS = {
   standalone: 90,
   'stored-faults': 100,
   succession: 260,
+  'task-addresses': 50,
   'timeline-page': 170,
   transcripts: 180,
   upgrade: 70,

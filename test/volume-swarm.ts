@@ -287,7 +287,12 @@ export class VolumeSwarm extends Orchestration {
 
   /** Lets the service's running tasks open a port, so that they count as servers. */
   listen(name: string): void {
-    const activity = { listeningPorts: [5432], volumeUse: '', unansweredPorts: [] }
+    const activity = {
+      listeningPorts: [5432],
+      volumeUse: '',
+      unansweredPorts: [],
+      silence: undefined,
+    }
     for (const { id } of this.running(name)) this.report(id, 'running', { activity })
   }
 

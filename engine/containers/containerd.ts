@@ -322,7 +322,10 @@ export class ContainerdRuntime implements Runtime {
         return this.#processes.stop(id, { signal: undefined, graceMs: OVER_SHARE_GRACE_MS })
       },
     })
-    this.observe = (look) => observeContainer(look, () => cgroups.listPids(look.task.id))
+    this.observe = (look) =>
+      observeContainer(look, host.findLinkAddress(look.task.id), () =>
+        cgroups.listPids(look.task.id),
+      )
     this.ports = new ContainerPorts({
       programs,
       runDirectory,

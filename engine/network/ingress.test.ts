@@ -53,16 +53,31 @@ test('a router has a sandbox without a published port', () => {
   expect(planIngress([table([])], 'n1', false, true)).toMatchObject({ ports: [] })
 })
 
-test('only nodes may connect to the tasks of a routed service', () => {
-  const published = table([{ publishedPort: 8_080 }])
+test('other tasks may connect only to the ports that everybody can reach', () => {
+  const published = table([
+    { publishedPort: 8_080, targetPort: 80 },
+    { publishedPort: 8_081, targetPort: 81, address: '127.0.0.1' },
+    { publishedPort: 8_082, targetPort: 82, interface: 'eth1' },
+    { publishedPort: 8_083, targetPort: 83, publishMode: 'host' },
+  ])
   const rulesOf = (part: Partial<NetworkTable>): string =>
     newSegmentTable([], [], [], { ...published, ...part }).text
   const rule = 'ip daddr { 10.0.0.5, 10.0.0.6, 10.0.0.7 } ip saddr != { 10.0.0.2 } ct state new'
-  const routed = { ...emptyNetworkService, id: 'web', routed: true }
+  const routed = { ...emptyNetworkService, ...published.services.get('web'), routed: true }
 
-  expect(rulesOf({})).not.toContain('ct state new')
-  expect(rulesOf({ services: new Map([['web', routed]]) })).toContain(rule)
-  expect(rulesOf({ services: new Map() })).toContain(rule)
+  expect(rulesOf({})).toContain(rule)
+  expect(
+    rulesOf({})
+      .match(/.* accept$/gm)
+      ?.filter((each) => each.includes('dport')),
+  ).toEqual([
+    '    ip daddr { 10.0.0.5, 10.0.0.6, 10.0.0.7 } tcp dport { 80 } accept',
+    '    ip6 daddr { fd00::5, fd00::6, fd00::7 } tcp dport { 80 } accept',
+  ])
+  for (const services of [new Map([['web', routed]]), new Map()]) {
+    expect(rulesOf({ services })).toContain(rule)
+    expect(rulesOf({ services })).not.toMatch(/dport .* accept/)
+  }
   expect(rulesOf({ ...table([], false), services: new Map() })).not.toContain('ct state new')
 })
 

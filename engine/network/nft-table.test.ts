@@ -46,7 +46,17 @@ test.each([
     newSandboxTable([{ protocol: 'tcp', publishedPort: 8_080, targetPort: 80, backends }]),
     ['nat prerouting', 'nat postrouting', 'filter forward'],
   ],
-  ['a task', newTaskTable('172.28.0.1'), ['nat output']],
+  [
+    'a task',
+    newTaskTable('172.28.0.1', {
+      taskId: 't1',
+      address: '172.28.0.2',
+      mtu: 1_500,
+      isConfined: false,
+      networks: [{ networkId: 'n1', place: 0, addresses: ['10.0.1.2/24'] }],
+    }),
+    ['nat output', 'nat prerouting'],
+  ],
 ])(
   'the table of %s hooks its rules twice, to catch packets missed while it is replaced',
   (_, { text }, hooks) => {

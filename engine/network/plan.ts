@@ -19,6 +19,7 @@ import { gatewayOf } from './pool.ts'
 import { newSegmentTable } from './segment-table.ts'
 import type { NetworkTable } from './swarm/network-table.ts'
 import { newHostTable } from './table.ts'
+import type { TaskLink } from './task-link.ts'
 import { newTaskTable } from './task-table.ts'
 
 /**
@@ -61,15 +62,18 @@ export function listReachedBridges(
 }
 
 function planTaskTables(
-  { links, ingressPorts, dnsPort }: NetworkInput,
+  { links, ingressPorts, dnsPort, segments }: NetworkInput,
   gateway: string,
 ): ReadonlyMap<string, NftTable> {
   const tables = new Map<string, NftTable>()
-  const shared = dnsPort === undefined ? undefined : newTaskTable(gateway)
-  for (const { taskId, networks } of links) {
-    const isSandbox = taskId === SANDBOX
-    const own = isSandbox ? ingressPorts && newSandboxTable(ingressPorts) : shared
-    if (own !== undefined && networks.length > 0) tables.set(taskId, own)
+  const ingress = segments.find(({ source }) => source?.table.network.spec?.ingress)
+  const planTable = (link: TaskLink): NftTable | undefined => {
+    if (link.taskId === SANDBOX) return ingressPorts && newSandboxTable(ingressPorts)
+    return dnsPort === undefined ? undefined : newTaskTable(gateway, link, ingress?.networkId)
+  }
+  for (const link of links) {
+    const own = link.networks.length > 0 ? planTable(link) : undefined
+    if (own !== undefined) tables.set(link.taskId, own)
   }
   return tables
 }

@@ -11,6 +11,7 @@
 import { defined } from '../../lib/assert.ts'
 import { findAddress } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
+import type { PortConfig } from '../../proto/gen/types.ts'
 import { NAMESPACE_TABLE } from './names.ts'
 import {
   formatChain,
@@ -80,33 +81,53 @@ export function newSegmentTable(
       ...byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`),
     ]),
     formatChain('refuse', REFUSE),
-    table?.network.spec?.ingress === true ? formatRouteGuard(table) : '',
+    table?.network.spec?.ingress === true ? formatIngressGuard(table) : '',
     ...(['ip', 'ip6'] as const).map((family) => formatResets(family, endpoints)),
   ].join('')
   return newNftTable(NAMESPACE_TABLE, body)
 }
 
 /**
- * Returns the rules that let only nodes connect to the tasks of routed services on the ingress
- * network. Another task could otherwise bypass the authentication of their routes. The table lists
- * only the services that publish ports, so the tasks of all other services are there for a route.
+ * Returns the rules that keep the tasks on the ingress network from each other, because they belong to
+ * any stack. Only nodes may connect freely. A task reaches just the ports that are published to
+ * everybody, and none of a routed service, whose authentication it would bypass. The table lists only
+ * the services that publish ports, so the tasks of all other services are there for a route.
  */
-function formatRouteGuard({ endpoints, services }: NetworkTable): string {
-  const all = [...endpoints.values()]
-  const nodes = all.filter(({ serviceId }) => serviceId === '')
-  const routed = all.filter(
-    ({ serviceId }) => serviceId !== '' && (services.get(serviceId)?.routed ?? true),
-  )
+function formatIngressGuard({ endpoints, services }: NetworkTable): string {
+  const members = Map.groupBy(endpoints.values(), ({ serviceId }) => serviceId)
+  const tasks = [...endpoints.values()].filter(({ serviceId }) => serviceId !== '')
+  const open = [...services.values()].filter(({ routed }) => !routed)
   const rules = (['ip', 'ip6'] as const).flatMap((family) => {
-    const [from, to] = [nodes, routed].map((list) => formatSet(listAddresses(list, family)))
-    const others = from === undefined ? '' : `${family} saddr != ${from} `
-    return to === undefined ? [] : `${family} daddr ${to} ${others}ct state new jump refuse`
+    const formatMembers = (id: string) => formatSet(listAddresses(members.get(id) ?? [], family))
+    const [nodes, all] = [formatMembers(''), formatSet(listAddresses(tasks, family))]
+    const others = nodes === undefined ? '' : `${family} saddr != ${nodes} `
+    const exceptions = open.flatMap(({ id, ports }) => {
+      const to = formatMembers(id)
+      return to ? listOpenPorts(ports).map((match) => `${family} daddr ${to} ${match} accept`) : []
+    })
+    const guard = all && `${family} daddr ${all} ${others}ct state new jump strangers`
+    return { guard, exceptions }
   })
-  if (rules.length === 0) return ''
-  return formatChain('routed', [
-    'type filter hook forward priority filter; policy accept;',
-    ...rules,
-  ])
+  const guards = rules.flatMap(({ guard }) => guard ?? [])
+  if (guards.length === 0) return ''
+  return (
+    formatChain('guard', ['type filter hook forward priority filter; policy accept;', ...guards]) +
+    formatChain('strangers', [
+      ...rules.flatMap(({ exceptions }) => exceptions).sort(),
+      'jump refuse',
+    ])
+  )
+}
+
+/** Returns one match for each protocol. */
+function listOpenPorts(ports: readonly PortConfig[]): readonly string[] {
+  const open = ports.filter(
+    (port) => port.publishMode === 'ingress' && port.address === '' && port.interface === '',
+  )
+  return [...Map.groupBy(open, ({ protocol }) => protocol)].map(([protocol, list]) => {
+    const targets = new Set(list.map(({ targetPort }) => String(targetPort)))
+    return `${protocol} dport ${formatSet([...targets])}`
+  })
 }
 
 /**

@@ -15,6 +15,10 @@ const MARK = 'tsswarm-login'
 /** The login service needs the client's own value of these, even if it replaces them. */
 const CREDENTIALS = ['authorization', 'cookie']
 
+/** A visitor gets this text with the status and the headers of an answer that could not be read whole. */
+const INCOMPLETE_PAGE =
+  'the page of the login service is cut off, or has over %d bytes with its headers: an administrator can raise that limit with "tsswarm route update --max-header-size"'
+
 export const LOGIN_BACKEND_RULES: readonly string[] = [
   `timeout server ${ANSWER_S}s`,
   `http-request del-header ${MARK}`,
@@ -180,7 +184,9 @@ local function ask(txn, socket, question)
   if not (answer and answer.headers['${MARK}']) then return nil end
   if answer.status < 300 then return answer end
   answer.body = readBody(read, answer.headers)
-  if not answer.body then answer.body, answer.headers['content-encoding'] = '', nil end
+  if answer.body then return answer end
+  answer.body = string.format('${INCOMPLETE_PAGE}', txn:get_var('proc.login_bytes'))
+  answer.headers['content-type'], answer.headers['content-encoding'] = { 'text/plain' }, nil
   return answer
 end
 

@@ -5,6 +5,8 @@ export type Look = {
   readonly task: Task
   /** The container's first process. */
   readonly pid: number
+  /** The runtime connects to these TCP ports from outside of the container. */
+  readonly untried: readonly number[]
 }
 
 export type Observation = {
@@ -12,6 +14,8 @@ export type Observation = {
   readonly ports: readonly number[] | undefined
   /** The TCP ports that are open only on localhost. */
   readonly localPorts: readonly number[]
+  /** Absent if the runtime has tried no port. `listeners` has addresses such as `127.0.0.1:3000`. */
+  readonly trial?: { readonly answered: readonly number[]; readonly listeners: readonly string[] }
 }
 
 /** The result of a look that could not tell anything. */

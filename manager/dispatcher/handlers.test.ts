@@ -379,6 +379,7 @@ test('a task’s activity is stored during an upgrade too, without control chara
     listeningPorts: [80, 70_000],
     volumeUse: '/data/\n.db is a database',
     unansweredPorts: [81, 0],
+    silence: { listeners: ['\u001b:80'] },
   }
   const status = { ...emptyTaskStatus, state: 'running' as const, activity }
   const report = {
@@ -392,6 +393,7 @@ test('a task’s activity is stored during an upgrade too, without control chara
     listeningPorts: [80],
     volumeUse: '/data/?.db is a database',
     unansweredPorts: [81],
+    silence: { listeners: ['?:80'] },
   }
   expect(handleStatusReport(view, report, CONTEXT).changes).toMatchObject([
     { object: { status: { activity: stored } } },

@@ -33,6 +33,7 @@ import {
   EXPOSED_PORTS_MAX,
   IMAGE_COPIES_MAX,
   IMAGE_VARIANTS_MAX,
+  LISTENERS_MAX,
   LISTENING_PORTS_MAX,
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
@@ -297,9 +298,14 @@ function toStoredStatus(reported: TaskStatus): TaskStatus {
 function toStoredActivity(activity: Activity): Activity {
   const limit = (ports: readonly number[]): readonly number[] =>
     ports.filter((port) => port > 0 && port <= PORT_MAX).slice(0, LISTENING_PORTS_MAX)
-  const volumeUse = activity.volumeUse.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
-  const unansweredPorts = limit(activity.unansweredPorts)
-  return { listeningPorts: limit(activity.listeningPorts), volumeUse, unansweredPorts }
+  const clean = (text: string): string => text.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
+  const { listeningPorts, volumeUse, unansweredPorts, silence } = activity
+  return {
+    listeningPorts: limit(listeningPorts),
+    volumeUse: clean(volumeUse),
+    unansweredPorts: limit(unansweredPorts),
+    silence: silence && { listeners: silence.listeners.slice(0, LISTENERS_MAX).map(clean) },
+  }
 }
 
 function shortenReason(port: ClosedPort): ClosedPort {

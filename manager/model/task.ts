@@ -108,6 +108,7 @@ export function newTask(
       ? ''
       : getLastingHostname(service, origin.slot, origin.after ?? origin.replaces),
     healthGraceMs: getHealthGraceMs(service),
+    triesPorts: service.isFromCompose,
     jobIteration: origin.replaces?.scheduled
       ? origin.replaces.jobIteration
       : (service.jobStatus?.iteration ?? 0),

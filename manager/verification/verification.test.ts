@@ -16,7 +16,13 @@ import {
   type StackDeploy,
 } from '../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import { emptyActivity, type Revision, type Service, type Task } from '../../proto/gen/objects.ts'
+import {
+  type Activity,
+  emptyActivity,
+  type Revision,
+  type Service,
+  type Task,
+} from '../../proto/gen/objects.ts'
 import { emptyMount, emptyServiceDependency, type ServiceSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
@@ -194,6 +200,49 @@ test.each([
   run(60)
 
   expect(read()?.state).toBe(state)
+})
+
+describe('a service that does not answer on its published port', () => {
+  const ports = [{ ...emptyPortConfig, targetPort: 80, publishedPort: 8_080 }]
+  const silence = { listeners: ['127.0.0.1:80'] }
+
+  function report(activity: Partial<Activity>): void {
+    for (const task of listRunning().filter((each) => imageOf(each).startsWith('next')))
+      shop.world.report(task.id, 'running', { activity: { ...emptyActivity, ...activity } })
+  }
+
+  function start(image: string): void {
+    deploy({ next: image }, { spec: { endpoint: { ports } } })
+    run(10)
+    report({ silence })
+    run(120)
+    expect(read()?.state).toBe('open')
+  }
+
+  test('is verified as soon as it does', () => {
+    start('next')
+
+    report({ listeningPorts: [80] })
+    run(2)
+
+    expect(read()?.state).toBe('passed')
+  })
+
+  test.each([
+    [{ listeningPorts: [80] }, ''],
+    [{ silence }, 'it did not answer before the deployment either'],
+  ])('fails after five minutes, and names its address (before: %j)', (before, obstacle) => {
+    start('next-1')
+    report(before)
+    run(40)
+    start('next-2')
+
+    run(200)
+
+    const reason =
+      'service shop_next does not answer on its published TCP port 80: it listens on 127.0.0.1:80, so let it listen on 0.0.0.0'
+    expect(read()).toMatchObject({ state: 'failed', reason, obstacle })
+  })
 })
 
 describe('a new service that crashes beside a new database', () => {

@@ -1,11 +1,13 @@
 /** Finds the ports on which a task is meant to listen. Managers and agents compare them between tasks. */
-import { SECOND_MS } from '../../lib/clock.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import { listOwnRoutes } from './exposed-port.ts'
 
 /** A program that listens counts as a server after this time. Some migrations open a port for a moment. */
 export const SERVES_MS: number = 30 * SECOND_MS
+/** A running program gets this long to open a published port for the first time. */
+export const FIRST_ANSWER_MS: number = 5 * MINUTE_MS
 /** A task has at most this many declared ports, of which those of its routes come first. */
 const DECLARED_PORTS_MAX = 64
 /** Parsing routes is slow, and all tasks of a version share their labels. */

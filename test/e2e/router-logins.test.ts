@@ -140,8 +140,8 @@ test.each([
   ['chunked', 401, PAGE, {}],
   ['unframed', 401, 'until the end', {}],
   ['hinted', 401, 'after hints', {}],
-  ['huge', 403, '', {}],
-  ['stalled', 403, '', {}],
+  ['huge', 403, expect.stringContaining('over 16384 bytes'), { 'content-type': 'text/plain' }],
+  ['stalled', 403, expect.stringContaining('is cut off'), {}],
   ['broken', 500, 'its own error', {}],
 ])('the answer %s goes to the client', async (answer, status, body, headers) => {
   for (const url of ['https://app.test', 'https://open.test/admin'])

@@ -2,7 +2,7 @@
  * Simulates what the program in a container does with ports. A task's variables describe
  * its program. The runtime can tell nothing about a task without them.
  */
-import { NOTHING_OBSERVED, type Observation } from '../../engine/runtime/observation.ts'
+import { type Look, NOTHING_OBSERVED, type Observation } from '../../engine/runtime/observation.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 
 /** Each time counts from the container's start, and is infinite for "never". */
@@ -25,8 +25,11 @@ export function findProgram({ spec }: Task): Program | undefined {
   return { listensMs, exitsMs }
 }
 
-export function observeProgram(task: Task, ageMs: number): Observation {
+export function observeProgram({ task, untried }: Look, ageMs: number): Observation {
   const program = findProgram(task)
   if (program === undefined) return NOTHING_OBSERVED
-  return { ports: ageMs >= program.listensMs ? [PORT] : [], localPorts: [] }
+  const ports = ageMs >= program.listensMs ? [PORT] : []
+  const answered = untried.filter((port) => ports.includes(port))
+  const trial = { answered, listeners: ports.map((port) => `0.0.0.0:${port}`) }
+  return { ports, localPorts: [], ...(untried.length > 0 && { trial }) }
 }

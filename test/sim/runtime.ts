@@ -176,9 +176,9 @@ export class SimRuntime {
     return state === 'running' ? this.#schedule.nowMs - startedMs : undefined
   }
 
-  observe({ task }: Look): Observation | undefined {
-    const ageMs = this.findAgeMs(task.id)
-    return ageMs === undefined ? undefined : observeProgram(task, ageMs)
+  observe(look: Look): Observation | undefined {
+    const ageMs = this.findAgeMs(look.task.id)
+    return ageMs === undefined ? undefined : observeProgram(look, ageMs)
   }
 
   get size(): number {

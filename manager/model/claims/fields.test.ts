@@ -35,7 +35,7 @@ const EXEMPT: Readonly<Record<string, string>> = {
     NodeDescription.closedPorts ClosedPort.publishedPort TaskStatus.hostPorts
     ContainerStatus.exposedPorts Activity.listeningPorts Activity.unansweredPorts Listeners.ports`,
   'it applies only inside a container': `PortConfig.targetPort ContainerSpec.hostname
-    ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts Task.hostname
+    ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts Task.hostname Task.triesPorts
     Service.keptHostname`,
   'it needs a grant': 'ContainerSpec.pidHost ContainerSpec.ipcHost Device.pathOnHost',
   'checkRouterPorts keeps every service from it': `RoutingSpec.httpPort RoutingSpec.httpsPort

@@ -26,6 +26,7 @@ import {
   wasUndone,
 } from './deployment-progress.ts'
 import { FRESH_MS, getChangedMs, type Moment } from './result.ts'
+import { findSilentService, type SilentService } from './silent-ports.ts'
 
 /** A new site may install itself for this long, and a site may wait this long for a host. */
 const PATIENCE_MS = 3 * MINUTE_MS
@@ -157,6 +158,11 @@ function judge(given: Case, stack: Stack | undefined): Judgement {
     return now < worst.endMs
       ? { kind: 'open', reason: describeTrouble(worst.trouble), nextMs: worst.endMs }
       : blameRoute(given, worst.trouble)
+  const silent = watchMs > 0 ? findSilentService(given.view, changed) : undefined
+  if (silent !== undefined)
+    return now < silent.deadlineMs
+      ? { kind: 'open', reason: silent.reason, nextMs: silent.deadlineMs }
+      : blameSilence(given, silent)
   const nextMs = settledMs + watchMs
   const watching = `watching the new version for ${Math.round(watchMs / SECOND_MS)} s`
   return now < nextMs ? { kind: 'open', reason: watching, nextMs } : { kind: 'passed' }
@@ -319,6 +325,12 @@ function blame(given: Case, service: Service, reason: string, outage?: Node): Fa
   const tasks = nameTasks(last !== undefined && getState(last) === 'failed' ? [last] : [])
   const obstacle = describeOutage(outage) || before
   return { kind: 'failed', reason, obstacle, culpritId: service.id, tasks }
+}
+
+function blameSilence(given: Case, { service, task, reason, isOld }: SilentService): Failure {
+  const before = isOld ? 'it did not answer before the deployment either' : ''
+  const obstacle = describeOutage(findOutage(given)) || before
+  return { kind: 'failed', reason, obstacle, culpritId: service.id, tasks: nameTasks([task]) }
 }
 
 /** A proxy may only pass the errors of another service on, so each changed service gives a log. */
