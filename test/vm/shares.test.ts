@@ -52,9 +52,5 @@ test('room that root in a task has allocated comes back, and the data stays', as
     .toMatch(/Rejected.*used up their share/)
   await sh('tsswarm service rm pr_all')
   await expect.poll(readFree).toBeGreaterThan(0.9 * before)
-  expect(
-    await sh(
-      'head -c 5 /var/lib/tsswarm/volumes/*/pr_all/_data/log /var/lib/tsswarm/volumes/pr_all/_data/log 2>/dev/null | tail -1',
-    ),
-  ).toBe('first')
+  expect(await sh('head -c 5 /var/lib/tsswarm/volumes/pr_all/_data/log')).toBe('first')
 })

@@ -62,6 +62,12 @@ export class Points implements CheckpointWatcher {
     for (const point of points) this.#expendable.add(point)
   }
 
+  /** The operator has discarded a copy. If it has the files of a removed volume, their checkpoints go too. */
+  discarded(volume: SwarmVolume, epoch: number): void {
+    const { points = [] } = volume.removedCheckpoints.find((each) => each.epoch === epoch) ?? {}
+    for (const { id } of points) this.#expendable.add(this.#find(volume, id))
+  }
+
   dropped(nodeId: string, point: Point): void {
     const holders = this.#swarm.hosts.filter(({ volumes }) => volumes.disk.points.has(point))
     if (holders.length < 2 && !this.#expendable.has(point))

@@ -187,7 +187,8 @@ export function acceptOtherCode(operator: Operator): boolean {
 function discard(operator: Operator): void {
   const { draw } = operator
   const name = operator.pickName()
-  const copies = operator.findVolume(name)?.copies ?? []
+  const volume = operator.findVolume(name)
+  const copies = volume?.copies ?? []
   const one = operator.pick(copies)
   const { nodeId, epoch } = draw(
     { nodeId: '', epoch: 0 },
@@ -202,6 +203,7 @@ function discard(operator: Operator): void {
     for (const kept of meant) {
       const disk = operator.swarm.findHost(kept.nodeId)?.volumes.disk
       operator.swarm.watcher.discard(disk?.listKept(id, kept) ?? [])
+      if (volume) operator.swarm.checkpointWatcher?.discarded(volume, kept.epoch)
     }
   })
 }

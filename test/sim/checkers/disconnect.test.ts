@@ -87,6 +87,23 @@ test.each<[string, Task, 'down' | 'ready', readonly Entry[], string | undefined]
     'D4',
   ],
   [
+    'and gets its slot back just before an update begins',
+    kept({ lostClusterMs: 5 }),
+    'ready',
+    [{ atMs: 7_000, tasks: [kept(), made({ madeByUpdate: true, specVersion: 9 })] }],
+    undefined,
+  ],
+  [
+    'and gets its slot back beside one that an update has made earlier',
+    kept({ lostClusterMs: 5 }),
+    'ready',
+    [
+      { atMs: 6_000, tasks: [made({ madeByUpdate: true, specVersion: 9 })] },
+      { atMs: 7_000, tasks: [kept()] },
+    ],
+    'D4',
+  ],
+  [
     'and gets its slot back',
     kept({ lostClusterMs: 5 }),
     'ready',

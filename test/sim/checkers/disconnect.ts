@@ -97,7 +97,12 @@ function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<st
   if (isWanted(is) && is.lostClusterMs === 0) {
     const isAwaited = (task: Task): boolean =>
       isMissing(task) && task.createdClusterMs < is.createdClusterMs
-    const other = slot.find((task) => task.id !== is.id && isWanted(task) && !isAwaited(task))
+    // An update may begin later in the same entry, and prepare the successor of the task that is back.
+    const isSuccessor = ({ id, replaces, madeByUpdate, specVersion }: Task): boolean =>
+      !before.tasks.get(id) && madeByUpdate && replaces === is.id && specVersion > is.specVersion
+    const other = slot.find(
+      (task) => task.id !== is.id && isWanted(task) && !isAwaited(task) && !isSuccessor(task),
+    )
     if (other !== undefined)
       yield `D4: task ${is.id} has its slot back, but ${other.id} is still wanted`
     const node = before.nodes.get(is.nodeId) ?? after.nodes.get(is.nodeId)
