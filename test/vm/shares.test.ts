@@ -1,6 +1,6 @@
 /** Tests the shares of a token with a scope, with systemd, cgroup v2 and the reserve that ext4 keeps for root. */
 import { beforeAll, expect, test } from 'vitest'
-import { type Server, useServers } from './server.ts'
+import { fetchPage, type Server, useServers } from './server.ts'
 import { DEBIAN_13 } from './systems.ts'
 
 const bootServer = useServers({ prefix: 'tsvh', number: 103 })
@@ -38,6 +38,15 @@ test("a token's tasks are in one slice, which has half of the processes and outl
   await sh('tsswarm service rm pr_idle')
 })
 
+test("a token's service answers on its published port through the guard of the ingress network", async () => {
+  await sh(`export TSSWARM_TOKEN=$(cat token); stack='--label com.docker.stack.namespace=pr'
+    tsswarm network create --driver overlay $stack pr_net
+    tsswarm service create -d --no-resolve-image --name pr_web $stack --network pr_net -p 8080:80 nginx:1`)
+
+  await expect.poll(() => fetchPage(server, 8_080)).toMatch(/^1 \w+$/)
+  expect(await sh('ip -all netns exec nft list ruleset')).toMatch(/chain strangers/)
+})
+
 test('room that root in a task has allocated comes back, and the data stays', async () => {
   const before = await readFree()
 
@@ -52,5 +61,5 @@ test('room that root in a task has allocated comes back, and the data stays', as
     .toMatch(/Rejected.*used up their share/)
   await sh('tsswarm service rm pr_all')
   await expect.poll(readFree).toBeGreaterThan(0.9 * before)
-  expect(await sh('head -c 5 /var/lib/tsswarm/volumes/pr_all/_data/log')).toBe('first')
+  expect(await sh('head -c 5 /var/lib/tsswarm/volumes/named/pr_all/_data/log')).toBe('first')
 })
