@@ -49,6 +49,11 @@ export type World = {
   readonly onSignal: (listener: (name: string) => void) => () => void
 }
 
+/** Replaces parts of the world. A spread would freeze its getters, and lose what it inherits. */
+export function changeWorld(world: World, changes: Partial<World>): World {
+  return Object.create(world, Object.getOwnPropertyDescriptors(changes))
+}
+
 export type Terminal = {
   readonly size: () => { readonly width: number; readonly height: number }
   /**

@@ -3,7 +3,7 @@
  * file of the command that may decide by those words.
  */
 import { findReason } from '../lib/docker/refusals.ts'
-import { type Code, messageOf, SwarmError } from '../lib/errors.ts'
+import { type Code, SwarmError } from '../lib/errors.ts'
 import { parseJson } from '../lib/json/json.ts'
 import type { Refusal } from '../rules/api/operation.ts'
 
@@ -23,9 +23,4 @@ export function parseRefusal(text: string): Refusal {
   const sent: Partial<Refusal> = Object(parseJson(text))
   const message = (typeof sent.message === 'string' && sent.message) || text.trim()
   return { reason: findReason(message), ...sent, message }
-}
-
-/** Returns whether a registry has denied a push. The reply is a stream, so it has only words. */
-export function isPushDenied(error: unknown): boolean {
-  return messageOf(error).includes('push access denied')
 }

@@ -1,7 +1,7 @@
 /** Reads the user's answers from stdin, one line each. `confirm.ts` asks questions for yes or no. */
 import { SwarmError } from '../lib/errors.ts'
 import { decodeLeniently } from '../lib/text-file.ts'
-import type { World } from './command.ts'
+import { changeWorld, type World } from './command.ts'
 
 const LINE_END = /\r\n?|\n/
 const CTRL_C = '\x03'
@@ -56,10 +56,10 @@ export function withPromptOnStderr(world: World): World {
     process.stdin.setRawMode(true)
     return () => void process.stdin.setRawMode(false)
   }
-  return Object.create(world, {
-    terminal: { value: { makeRaw } },
-    write: { value: (text: string) => void world.writeBytes('stderr', Buffer.from(text)) },
-    print: { value: world.warn },
+  return changeWorld(world, {
+    terminal: { makeRaw, size: () => ({ width: 80, height: 24 }), onResize: () => () => undefined },
+    write: (text) => void world.writeBytes('stderr', Buffer.from(text)),
+    print: world.warn,
   })
 }
 

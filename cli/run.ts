@@ -15,6 +15,7 @@ import {
   addCommand,
   type CommandInput,
   type CommandSpec,
+  changeWorld,
   type Entry,
   type Loaded,
   normalizeSwitches,
@@ -51,9 +52,9 @@ export async function run(args: readonly string[], given: World): Promise<number
  * and could contain terminal escape sequences.
  */
 function withoutControls(world: World): World {
-  return Object.create(world, {
-    print: { value: (line: string) => world.print(escapeControls(line)) },
-    warn: { value: (line: string) => world.warn(escapeControls(line)) },
+  return changeWorld(world, {
+    print: (line) => world.print(escapeControls(line)),
+    warn: (line) => world.warn(escapeControls(line)),
   })
 }
 

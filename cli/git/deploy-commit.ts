@@ -2,13 +2,14 @@
  * Deploys the files of a commit as `tsswarm stack deploy --detach` would. The project gets neither
  * the environment nor any other file of the manager on which this runs.
  */
+
 import type { RestOptions } from '../../lib/compose/faults/all-faults.ts'
 import { loadProject, type Project } from '../../lib/compose/project.ts'
 import { at } from '../../lib/json/json.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
 import { newRestCheck } from '../../rules/stack/map-project.ts'
 import { newValueHider } from '../../rules/stack/stored-env.ts'
-import type { Flags, Invocation } from '../command.ts'
+import { changeWorld, type Flags, type Invocation } from '../command.ts'
 import { prepareDeployment } from '../stack/deploy.ts'
 import { type Files, withLaterFaults } from '../stack/later-faults.ts'
 import { printNotes } from '../stack/print-notes.ts'
@@ -25,7 +26,7 @@ export async function deployCommit(context: Context, order: CommitOrder): Promis
   const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
   const warn = (line: string): void => world.warn(hide(line))
   try {
-    await deployFiles({ ...context, world: { ...world, warn } }, order, stored)
+    await deployFiles({ ...context, world: changeWorld(world, { warn }) }, order, stored)
   } catch (error) {
     if (error instanceof Error) error.message = hide(error.message)
     throw error

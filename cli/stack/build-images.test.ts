@@ -180,6 +180,10 @@ test('a caller that may not build is told the other way', async () => {
   expect((await deploy()).err).toContain('add --no-build')
 })
 
+test("a deployment with a build can pass the user's logins on", async () => {
+  expect(await deploy('--with-registry-auth')).toMatchObject({ code: 0 })
+})
+
 const PUBLISHED = 'services:\n  web: { build: app, image: registry.example.com/team/web }'
 
 test('a published image is pulled if the folder has no Dockerfile', async () => {
@@ -202,10 +206,18 @@ function denyPushes(): void {
   }
 }
 
+test('an image that others have published is pulled, as under Docker Compose', async () => {
+  denyPushes()
+
+  expect(await deploy()).toMatchObject({ code: 0, err: expect.stringContaining('so it is pulled') })
+  expect(requests).toEqual([])
+})
+
 test('an image that is built without a login to its registry stays in the swarm', async () => {
   denyPushes()
 
-  expect(await deploy()).toMatchObject({ code: 0, err: expect.stringContaining('is not pushed') })
+  const err = expect.stringContaining('is not pushed')
+  expect(await deploy('--rebuild')).toMatchObject({ code: 0, err })
   expect(listImages()).toEqual([expect.stringContaining('team/web:latest@sha256:0101')])
   rmSync(join(folder, 'app/Dockerfile'))
   expect((await deploy()).err).toContain('there is no file')

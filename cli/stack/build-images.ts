@@ -1,6 +1,6 @@
 /**
  * Builds a stack's images on the node that the CLI talks to. Other nodes fetch the images from that
- * node. An image whose name includes a registry host is also pushed to that registry.
+ * node. An image whose name includes a registry host is also pushed, if there is a login for it.
  *
  * A label on each service stores a hash of the image's build inputs (files and settings). If the
  * hash is unchanged, the image is not rebuilt, and the service's tasks keep running. This holds
@@ -28,7 +28,6 @@ import {
 } from '../build/pack-context.ts'
 import { formatBuildLine } from '../build/request-build.ts'
 import type { Invocation } from '../command.ts'
-import { isPushDenied } from '../daemon-refusal.ts'
 import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
@@ -59,12 +58,14 @@ export async function buildImages(
   {
     stack,
     isPlan,
+    isPreview,
     repository,
     ownImages,
     builder,
     extended,
   }: Pick<StackContext, 'stack' | 'repository'> & {
     readonly isPlan: boolean
+    readonly isPreview: boolean
     readonly ownImages: OwnImages
     readonly builder: StackBuilder
     /** The images to which a large folder is added. */
@@ -72,17 +73,28 @@ export async function buildImages(
   },
 ): Promise<BuiltImages> {
   const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
-  const sources = mapOrRefuse(builds, (build) => {
-    if (repository !== undefined || !isPulledInstead(build, deployed))
-      return [{ build, files: withOwnBases(locateFiles(build, repository), build, ownImages) }]
-    given.world.warn(
-      `note: ${build.folder} has no Dockerfile, so ${build.image} is pulled and not built`,
-    )
-    return []
-  }).flat()
+  const { isConfined } = builder
+  // A preview, a branch and a token's deployment are there to run the code at hand.
+  const mayPull = !isPreview && !isConfined && !given.flags.has('rebuild')
+  const wanted: ServiceBuild[] = []
+  for (const build of builds) {
+    const isNew = repository === undefined && !build.isAlways && !findBuilt(build, deployed)
+    if (isNew && lacksSources(build))
+      given.world.warn(
+        `note: ${build.folder} has no Dockerfile, so ${build.image} is pulled and not built`,
+      )
+    else if (isNew && mayPull && (await isPublishedByOthers(given, build, stack)))
+      given.world.warn(
+        `note: ${build.image} is in its registry, so it is pulled: to build it, add --rebuild`,
+      )
+    else wanted.push(build)
+  }
+  const sources = mapOrRefuse(wanted, (build) => ({
+    build,
+    files: withOwnBases(locateFiles(build, repository), build, ownImages),
+  }))
   const pins = new Map<string, Json>()
   const changed: ServiceBuild[] = []
-  const { isConfined } = builder
   const names = sources.flatMap(({ build }) => (isConfined ? listNames(build) : []))
   const renamed = new Map(names.map((name) => [fullNameOf(name), builder.nameOf(name)]))
   const bases = new Set([
@@ -105,12 +117,13 @@ export async function buildImages(
       return label.fingerprint === fingerprint && isUsable(label.image)
     })
     const isKept = known !== undefined && !build.isAlways && !given.flags.has('rebuild')
-    if (!isKept) changed.push(isConfined ? { ...build, pushed: [] } : build)
+    const due = isKept ? build : { ...build, pushed: await listPushed(given, build, builder) }
+    if (!isKept) changed.push(due)
     const pin = isKept
       ? newPin(readLabel(known).image, at(known, ...PLATFORMS))
       : isPlan
         ? planImage(builder.nameOf(build.image), build, deployed)
-        : await buildImage(given, build, withOwnBases(files, build, renamed), builder)
+        : await buildImage(given, due, withOwnBases(files, build, renamed), builder)
     const label = `${fingerprint} ${textAt(pin, ...IMAGE)}`
     for (const name of isConfined ? listNames(build) : [build.image])
       pins.set(fullNameOf(name), setAt(pin, ['Labels', BUILD_LABEL], label))
@@ -122,20 +135,45 @@ function listNames({ query }: ServiceBuild): readonly string[] {
   return query.flatMap(([key, value]) => (key === 't' ? value : []))
 }
 
-/**
- * People often download only a project's Compose file, whose image is published too. A stack that
- * has built the image before has lost its sources, and is refused.
- */
-function isPulledInstead(build: ServiceBuild, deployed: readonly Json[]): boolean {
-  const { image, folder, dockerfile, inline, isAlways } = build
+/** People often download only a project's Compose file, whose image is published too. */
+function lacksSources({ image, folder, dockerfile, inline }: ServiceBuild): boolean {
   return (
     image.includes('/') &&
-    !isAlways &&
     inline === undefined &&
     dockerfile === 'Dockerfile' &&
-    findDockerfile(resolve(folder, dockerfile)) === undefined &&
-    findBuilt(build, deployed) === undefined
+    findDockerfile(resolve(folder, dockerfile)) === undefined
   )
+}
+
+/** Docker Compose pulls such an image too. Whoever has a login for the registry is taken for its author. */
+async function isPublishedByOthers(
+  given: CommandContext,
+  { image, pushed }: ServiceBuild,
+  stack: string,
+): Promise<boolean> {
+  if (!pushed.includes(image) || (await mayHaveLogin(given, image, stack))) return false
+  const path = `/distribution/${encodeURI(image)}/json`
+  return given.client.get(path, { stack }).then(Boolean, () => false)
+}
+
+/** Returns the names under which the image is pushed, and says why the others are not. */
+async function listPushed(
+  given: CommandContext,
+  build: ServiceBuild,
+  { isConfined, stack }: StackBuilder,
+): Promise<readonly string[]> {
+  const pushed: string[] = []
+  for (const name of build.pushed) {
+    const reason = isConfined
+      ? 'your token builds only for its stack'
+      : `there is no login for ${parseReference(name).registry}`
+    if (!isConfined && (await mayHaveLogin(given, name, stack))) pushed.push(name)
+    else
+      given.world.warn(
+        `note: ${name} is not pushed, because ${reason}: the nodes get the image from each other`,
+      )
+  }
+  return pushed
 }
 
 /** Returns a deployed service that runs an earlier build of the image. */
@@ -219,27 +257,20 @@ async function buildImage(
     const failure = build.refuse('', reason)
     throw isCode(error, 'unavailable') ? new SwarmError(error.code, failure.message) : failure
   }
-  const digests = new Map<string, string | undefined>()
-  for (const name of builder.isConfined ? build.pushed : [])
-    world.warn(
-      `note: ${name} is not pushed, because your token builds only for its stack: the nodes get the image from each other`,
-    )
-  for (const name of builder.isConfined ? [] : build.pushed) {
+  const digests = new Map<string, string>()
+  for (const name of build.pushed) {
     if (!isQuiet) world.print(`image ${name}: pushing`)
     digests.set(name, await push(given, name, builder.stack))
   }
   return pinBuilt(given, { ...build, image: builder.nameOf(build.image) }, digests.get(build.image))
 }
 
-/**
- * Pushes an image and returns its registry digest. A failure says nothing about the project. The
- * result is undefined if the repository is somebody else's, as in a project's published file.
- */
+/** Pushes an image and returns its registry digest. A failure says nothing about the project. */
 async function push(
   { world, client }: CommandContext,
   name: string,
   stack: string,
-): Promise<string | undefined> {
+): Promise<string> {
   const { registry, repository, tag } = parseReference(name)
   let digest = ''
   const print = (line: string): void => {
@@ -253,12 +284,7 @@ async function push(
     })
     return digest
   } catch (cause) {
-    if (!isPushDenied(cause) || (await mayHaveLogin({ world, client }, name, stack)))
-      throw new SwarmError('unavailable', messageOf(cause), { cause })
-    world.warn(
-      `note: ${name} is not pushed, because there is no login for ${registry}: the nodes get it from each other`,
-    )
-    return undefined
+    throw new SwarmError('unavailable', messageOf(cause), { cause })
   }
 }
 

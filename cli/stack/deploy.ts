@@ -172,6 +172,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const { edit: RouteEdit, faults } = prepareRoutes(flags, { project, stack, stored })
   if (faults.length > 0) await throwAllFaults(given, whole, faults)
   const isPreview = isPreviewOf(flags, stored)
+  if (isPreview) requireValues(project, stack)
   const files = await withLaterFaults(given, whole, () =>
     withProjectFiles(mapped, context, { client, isPreview, dataFrom: expiry.DataFrom }),
   )
@@ -275,6 +276,15 @@ function withBuilds(plan: StackChanges, { changed }: BuiltImages): ShownPlan {
     Push: pushed,
   }))
   return { ...plan, Changes: changes, Builds: builds }
+}
+
+/** A preview does not get the variables that production stores, and must not run with an empty password. */
+function requireValues({ unset }: Source['project'], stack: string): void {
+  if (unset.size === 0) return
+  throw new SwarmError(
+    'failed-precondition',
+    `preview ${stack} has no value for ${[...unset].join(', ')}: set each variable in the shell or with --env-file. If it is meant to be empty, set it to an empty text`,
+  )
 }
 
 function expectedRevision(text: string | undefined): number | undefined {

@@ -2,6 +2,7 @@
  * Adds the faults that the later stages of a deployment would find to the error of an earlier one:
  * those of builds, of mounted files, and the managers' refusals. Nothing is built or changed.
  */
+
 import type { RestOptions } from '../../lib/compose/faults/all-faults.ts'
 import { Refusals } from '../../lib/compose/faults/refusal-list.ts'
 import type { Project } from '../../lib/compose/project.ts'
@@ -18,7 +19,7 @@ import {
   listTrueRefusals,
   type ValidRest,
 } from '../../rules/stack/valid-rest.ts'
-import type { Invocation } from '../command.ts'
+import { changeWorld, type Invocation } from '../command.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'
 import { buildImages } from './build-images.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
@@ -94,7 +95,7 @@ export async function checkAhead(
 
 /** Returns a context for a trial, whose notes the real run prints. */
 export function withoutNotes(given: CommandContext): CommandContext {
-  return { ...given, world: { ...given.world, warn: () => undefined } }
+  return { ...given, world: changeWorld(given.world, { warn: () => undefined }) }
 }
 
 async function checkRest(given: CommandContext, files: Files, refusals: Refusals): Promise<void> {
@@ -116,9 +117,9 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     { ...files, foreignInput: findForeignInput(project) },
     builds.length > 0,
   )
-  const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
-  await buildImages(given, builds, options).catch(keep)
   const isPreview = isPreviewOf(flags, stored)
+  const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
+  await buildImages(given, builds, { ...options, isPreview }).catch(keep)
   const sent = await withProjectFiles(rest.objects, context, { client, isPreview }).catch(keep)
   const services = sent?.objects.Services ?? rest.objects.Services.map(withoutBinds)
   const body = compact({

@@ -35,6 +35,18 @@ test.each([[[]], [['--plan']]])('a deployment %o says what goes and what stays',
   expect(swarm.view().branches.size).toBe(0)
 })
 
+test('a preview is refused until each variable has a value', async () => {
+  const swarm = await start()
+  const file = 'services: { db: { image: "db:1", environment: [PASSWORD=$PASSWORD] } }'
+
+  const { code, err } = await swarm.deploy(file, '--expires', '3d')
+
+  expect([code, swarm.view().services.size]).toEqual([1, 0])
+  expect(err).toContain('preview shop has no value for PASSWORD')
+  swarm.write({ '.env': 'PASSWORD=' })
+  expect(await swarm.deploy(file, '--expires', '3d')).toMatchObject({ code: 0 })
+})
+
 test('a deployment without the flag warns, and the export has no mark', async () => {
   const swarm = await start()
   await swarm.deploy(FILE, '--expires', '3d')

@@ -83,6 +83,8 @@ export type Project = {
   /** The same content as `model`, as a tree that records each value's source file and line. */
   readonly source: MapNode
   readonly notices: readonly string[]
+  /** The variables that are used without a value or a default. Each has become an empty text. */
+  readonly unset: ReadonlySet<string>
   /** For each service, describes a variable of another token in its image or build. */
   readonly foreignInputs?: ReadonlyMap<string, string>
   /** The same for the registry of its image. */
@@ -123,6 +125,7 @@ function newLoading(request: ProjectRequest, read: FileReader): LoadContext {
     foreign: new ForeignVariables(),
     budget: new Budget(),
     notices: new Set(),
+    unset: new Set(),
     shownFrom: request.folder,
     home: request.environment.get('HOME'),
     isSelfContained: false,
@@ -357,7 +360,8 @@ function buildModel(project: Source, loading: LoadContext): Project {
     foreignInputs: loading.foreign.listInImages(reduced),
     foreignRegistries: loading.foreign.listInRegistries(reduced),
   }
-  return { name, folder, paths, model, source: reduced, notices, ...foreign, budget, refuse }
+  const { unset } = loading
+  return { name, folder, paths, model, source: reduced, notices, unset, ...foreign, budget, refuse }
 }
 
 /** The stack stores only the variables of an env file, so its text comes from the project's folder. */

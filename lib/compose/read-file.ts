@@ -32,6 +32,8 @@ export type LoadContext = {
   readonly budget: Budget
   /** Warnings about values that the user probably forgot to provide, such as unset variables. */
   readonly notices: Set<string>
+  /** The variables that are used without a value or a default. */
+  readonly unset: Set<string>
   /** In messages, paths are shown relative to this folder. */
   readonly shownFrom: string
   readonly home: string | undefined
@@ -106,6 +108,7 @@ export function newSubstitution(environment: Environment, loading: LoadContext):
     lookup: (name) => environment.get(name),
     budget: loading.budget,
     onMissing: (name) => {
+      loading.unset.add(name)
       loading.notices.add(`the variable ${name} is not set: using an empty string`)
     },
   }

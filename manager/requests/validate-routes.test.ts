@@ -93,7 +93,9 @@ test('a port in host mode may be that of the routers only if a label chooses the
   const Ports = [{ PublishedPort: 80, TargetPort: 80, PublishMode: 'host' }]
   const proxy = routed('blog', 'proxy', [], { EndpointSpec: { Ports } })
 
-  expect(await deploy(world.admin, 'blog', proxy)).toContain('routes need port 80')
+  expect(await deploy(world.admin, 'blog', proxy)).toMatch(
+    /routes need port 80.* "tsswarm stack deploy --route \w+=HOST blog"/,
+  )
   await setRouting({ NodeLabel: 'edge' })
   expect(await deploy(world.admin, 'blog', proxy)).toBe('')
 })

@@ -9,11 +9,13 @@ import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { encodeRoute } from '../../proto/gen/routes.ts'
+import type { PortConfig } from '../../proto/gen/types.ts'
 import { nameOf } from '../../proto/object-name.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { stripStack } from '../../rules/stack/export/names.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
@@ -184,16 +186,24 @@ export function checkRouterPorts(
   for (const service of services) {
     const port = findRouterPort(view, service)
     if (port === undefined) continue
-    const say = (who: string): string =>
-      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route with --route instead, or let an administrator choose other ports with "tsswarm route update"`
+    const say = (who: string, how: string): string =>
+      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead${how}, or let an administrator choose other ports with "tsswarm route update"`
     attempt(service, () => {
       throw new ConflictError('invalid-argument', {
-        named: say(`service ${nameOf(service)}`),
-        unnamed: say('another service'),
+        named: say(`service ${nameOf(service)}`, ` with "${formatRouteCommand(service, port)}"`),
+        unnamed: say('another service', ''),
         services: [service.spec?.annotations],
       })
     })
   }
+}
+
+/** A route that a stack stores takes the place of its service's ports 80 and 443. */
+function formatRouteCommand(service: Service, { targetPort }: PortConfig): string {
+  const [name, stack] = [nameOf(service), findStackName(service)]
+  return stack === undefined
+    ? `tsswarm service update --publish-rm ${targetPort} --route-add HOST:${targetPort} ${name}`
+    : `tsswarm stack deploy --route ${stripStack(name, stack)}=HOST ${stack}`
 }
 
 function hasRoutes(view: View): boolean {

@@ -29,7 +29,7 @@ const SQL = `sql() {
 set -eo pipefail; export PGPASSWORD=test PGCONNECT_TIMEOUT=2`
 /** The application never syncs an upload. */
 const APP = `${SQL}
-read word
+read word || exit
 if [ $word = list ]; then sql 'select id from orders'; ls /uploads | xargs echo
 else echo $word >/uploads/$word; sql "insert into orders values ($word)" >/dev/null; fi
 echo done`

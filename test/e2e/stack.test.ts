@@ -288,6 +288,7 @@ test('an image with a registry is pushed, and a rollback of its update fails the
     async () => (await fetchOn(first, `${address}/v2/`)) || undefined,
   )
 
+  await mustTsswarm(first, 'registry', 'login', '-u', 'ci', '-p', 'any', address)
   write('pushed', fileOf('true'))
   expect(await stack('deploy', 'pushed')).toEqual([0, containing('pushing')])
   expect(await fetchOn(first, `${address}/v2/web/tags/list`)).toContain('"tags":["1"]')
