@@ -124,7 +124,7 @@ test('a task with a time limit that listens only on localhost is stopped, and fa
   scene.readAfter(50)
   scene.host.done('stop t1')
   expect(scene.readAfter(0)).toMatch(
-    /^failed: task: it did not listen on TCP port 80 within 5m0s, except on localhost: .* health check$/,
+    /^failed: task: it did not listen on TCP port 80 within 5m0s, except on localhost \(it must listen on 0\.0\.0\.0\): .* health check$/,
   )
 })
 

@@ -78,7 +78,7 @@ export function judgeSettling(settling: Settling, nowMs: number): Settlement {
 function describeOpen(seen: Observation | undefined, missing: readonly number[]): string {
   const { ports = [], localPorts = [] } = seen ?? {}
   if (localPorts.some((port) => missing.length === 0 || missing.includes(port)))
-    return ', except on localhost'
+    return ', except on localhost (it must listen on 0.0.0.0)'
   return ports.length === 0 ? '' : `, only on ${formatPorts(ports)}`
 }
 

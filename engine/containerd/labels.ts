@@ -10,6 +10,7 @@ import {
   NODE_ID_LABEL,
   SERVICE_ID_LABEL,
   SERVICE_NAME_LABEL,
+  STACK_LABEL,
   TASK_ID_LABEL,
   TASK_LABEL,
   TASK_NAME_LABEL,
@@ -67,6 +68,8 @@ const NETWORKS_LABEL = 'io.tsswarm.networks'
 export const VOLUMES_LABEL = 'io.tsswarm.volumes'
 /** This label names the token toward whose shares the container counts. */
 export const SHARE_LABEL = 'io.tsswarm.share'
+/** This label names the preview to which the container belongs. */
+export const PREVIEW_LABEL = 'io.tsswarm.preview'
 /** The container's stop signal. The tools nerdctl and ctr read this label too. */
 export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
 
@@ -151,6 +154,7 @@ const PREPARED_LABELS: readonly string[] = [
   NETWORKS_LABEL,
   VOLUMES_LABEL,
   SHARE_LABEL,
+  PREVIEW_LABEL,
 ]
 /** The labels that are set after the container is prepared. */
 const STATE_LABELS: readonly string[] = [STARTED_LABEL, EXIT_LABEL, OOM_LABEL, PORTS_LABEL]
@@ -176,6 +180,7 @@ export function newLabels(task: Task, facts: PreparedFacts): ReadonlyMap<string,
     [NETWORKS_LABEL, formatNetworks(task, facts.networks)],
     [VOLUMES_LABEL, facts.volumes.join(' ')],
     [SHARE_LABEL, task.share],
+    [PREVIEW_LABEL, (task.isOfPreview && task.serviceAnnotations?.labels.get(STACK_LABEL)) || ''],
   ])
 }
 

@@ -317,6 +317,7 @@ export class ContainerdRuntime implements Runtime {
       rootsDirectory,
       store,
       listPids: (id) => cgroups.listPids(id),
+      kill: (id) => cgroups.killAll(id),
       stop: (id, reason) => {
         this.#lifecycle.blameHost(id, reason)
         return this.#processes.stop(id, { signal: undefined, graceMs: OVER_SHARE_GRACE_MS })

@@ -1,6 +1,7 @@
 /** Tests the daemon's log, in particular that it contains no secrets. */
+import { closeSync, openSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { newLog } from './log.ts'
+import { newLog, openLogFile } from './log.ts'
 
 function newSink(): { readonly lines: string[]; write(line: string): void } {
   const lines: string[] = []
@@ -46,4 +47,12 @@ test('log writes an error with its message, stack and cause', () => {
   newLog({ level: 'error', destination }).error({ error }, 'round failed')
 
   expect(destination.lines.join('')).toMatch(/outer failed.*inner failed/)
+})
+
+test('a full disk does not make the log throw', () => {
+  const descriptor = openSync('/dev/full', 'w')
+  const log = newLog({ level: 'info', destination: openLogFile(descriptor) })
+
+  expect(() => ['first', 'second'].map((text) => log.error({}, text))).not.toThrow()
+  closeSync(descriptor)
 })

@@ -3,6 +3,7 @@
  * `token` or `key` are redacted. This is only a precaution, and callers must still not log secrets.
  */
 import { type DestinationStream, destination, type Logger, pino, stdSerializers } from 'pino'
+import { MIB } from '../../lib/amount.ts'
 import type { Log } from '../../lib/log.ts'
 
 export const LOG_LEVELS = ['error', 'warn', 'info', 'debug', 'trace'] as const
@@ -31,6 +32,7 @@ const SECRET_NAMES = [
 ]
 
 const CENSOR = '[hidden]'
+const STDERR = 2
 
 export type LogOptions = {
   readonly level: LogLevel
@@ -56,9 +58,14 @@ export function newLog(options: LogOptions): Log {
         serializers: { error: stdSerializers.errWithCause },
         redact: { paths: redactedPaths(), censor: CENSOR },
       },
-      options.destination ?? destination({ dest: 2, sync: true }),
+      options.destination ?? openLogFile(STDERR),
     ),
   )
+}
+
+/** A full disk must not end the process. The stream keeps some lines, and writes them with the next one. */
+export function openLogFile(descriptor: number): DestinationStream {
+  return destination({ dest: descriptor, sync: true, maxLength: MIB }).on('error', () => undefined)
 }
 
 function redactedPaths(): string[] {

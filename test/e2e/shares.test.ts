@@ -10,6 +10,7 @@ import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 const SLOW = { timeout: 90_000, interval: 500 }
 const USED_UP = 'the tasks of the token \\w+ have used up their share'
+const PAUSED = "has filled the node's disk, so this version waits for 1m"
 
 let cluster: Cluster
 let host: Host
@@ -54,9 +55,14 @@ function leaveLittleRoom(): string {
   return filler
 }
 
-function untilListed(name: string, state: string): Promise<void> {
+/** A tmpfs allocates all or nothing, and the node may take some room meanwhile. */
+function takeAll(path: string): string {
+  return `until fallocate -l $(($(stat -f -c %a /data) * 4096 - 1048576)) ${path}; do :; done`
+}
+
+function untilListed(name: string, state: string, reason = USED_UP): Promise<void> {
   const list = (): Promise<string> => admin(`service ps --no-trunc pr_${name}`)
-  return expect.poll(list, SLOW).toMatch(new RegExp(`${state}.*${USED_UP}`))
+  return expect.poll(list, SLOW).toMatch(new RegExp(`${state}.*${reason}`))
 }
 
 test.each([
@@ -97,24 +103,53 @@ test.each([
   ['goes on', 'stays', 'exec sleep 1d'],
   ['ends', 'ends', 'exit 1'],
 ])('a task that allocates the whole disk and %s keeps only its data', async (_, name, end) => {
-  const take = 'fallocate -l $(($(stat -f -c %a /data) * 4096 - 1048576)) /data/log'
+  await deploy(
+    name,
+    `echo own >/${name}.note; echo first >/data/log; ${takeAll('/data/log')}; ${end}`,
+  )
 
-  await deploy(name, `echo own >/${name}.note; echo first >/data/log; ${take}; ${end}`)
-
-  await untilListed(name, 'Rejected')
+  await untilListed(name, 'Rejected', PAUSED)
   await expect.poll(readFree, SLOW).toBeGreaterThan(1_024 * MIB)
   const [log = ''] = findFiles(`pr_${name}/_data/log`)
-  expect(execFileSync('head', ['-c', '7', log], { encoding: 'utf8' })).toBe('first\n\0')
+  expect(execFileSync('head', ['-c', '6', log], { encoding: 'utf8' })).toBe('first\n')
   expect(findFiles(`${name}.note`)).toHaveLength(1)
   await admin(`service update -d --args sleep\t1d pr_${name}`)
   await cluster.untilRunning(host, `pr_${name}`, 1)
   await admin(`service rm pr_${name}`)
 })
 
-test('the files of a container that fills the disk at once are deleted', async () => {
-  await deploy('all', 'fallocate -l $(($(stat -f -c %a /) * 4096 - 1048576)) /file; exec sleep 1d')
+test('a writer that ignores its stop signal is killed before the disk is full', async () => {
+  leaveLittleRoom()
+  const write = 'while head -c 4194304 /dev/zero >>/data/file; do sleep 0.07; done'
 
-  await untilListed('all', 'Rejected')
+  await deploy('deaf', `trap '' TERM; ${write}; exec sleep 1d`)
+
+  await untilListed('deaf', 'Failed')
+  expect(existsSync(join(host.stateDirectory, 'ballast'))).toBe(true)
+  await admin('service rm pr_deaf')
+  await expect.poll(async () => (await cluster.listContainers(host)).size, SLOW).toBe(1)
+})
+
+test('room that was allocated while the daemon was down comes back', async () => {
+  await deploy(
+    'late',
+    `until [ -e /data/go ]; do sleep 0.1; done; ${takeAll('/data/log')}; exec sleep 1d`,
+  )
+  await cluster.untilRunning(host, 'pr_late', 1)
+  await cluster.end(host, 'SIGKILL')
+  writeFileSync(join(findFiles('pr_late/_data')[0] ?? '', 'go'), '')
+  await expect.poll(readFree, SLOW).toBeLessThan(2 * MIB)
+
+  await cluster.start(host)
+
+  await expect.poll(readFree, SLOW).toBeGreaterThan(1_024 * MIB)
+  await vi.waitFor(() => admin('service rm pr_late'), SLOW)
+})
+
+test('the files of a container that fills the disk at once are deleted', async () => {
+  await deploy('all', `${takeAll('/file')}; exec sleep 1d`)
+
+  await untilListed('all', 'Rejected', PAUSED)
   await expect.poll(readFree, SLOW).toBeGreaterThan(1_024 * MIB)
   await admin('service rm pr_all')
 })

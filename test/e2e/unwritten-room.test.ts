@@ -41,9 +41,9 @@ test.each(['ext4', 'btrfs'])(
     const { mtimeMs } = read('full')
     const open = openSync(join(folder, 'disk/open'), 'r')
 
-    await releaseUnwritten(host, join(folder, 'disk'), Date.now() + 60_000)
     expect(listLarge()).toEqual(['beyond', 'empty', 'holes', 'open'])
-    await releaseUnwritten(host, join(folder, 'disk'), 0)
+
+    await releaseUnwritten(host, join(folder, 'disk'))
 
     closeSync(open)
     sh(

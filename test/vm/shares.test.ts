@@ -58,7 +58,7 @@ test('room that root in a task has allocated comes back, and the data stays', as
 
   await expect
     .poll(() => sh('tsswarm service ps --no-trunc pr_all || true'))
-    .toMatch(/Rejected.*used up their share/)
+    .toMatch(/Rejected.*has filled the node's disk/)
   await sh('tsswarm service rm pr_all')
   await expect.poll(readFree).toBeGreaterThan(0.9 * before)
   expect(await sh('head -c 5 /var/lib/tsswarm/volumes/named/pr_all/_data/log')).toBe('first')

@@ -10,7 +10,7 @@ import type { FolderUse } from '../../../rules/data/disk-shares.ts'
 import { ANONYMOUS_LABEL } from '../../../rules/volume-options.ts'
 import { type ContainerdClient, inNamespace } from '../../containerd/client.ts'
 import { listRecords } from '../../containerd/container-records.ts'
-import { SHARE_LABEL } from '../../containerd/labels.ts'
+import { PREVIEW_LABEL, SHARE_LABEL } from '../../containerd/labels.ts'
 import { findUpperDir, listLowerDirs } from '../../containerd/rootfs.ts'
 import type { Host } from '../../runtime/host.ts'
 import type { VolumeStore } from '../../volumes/volume-store.ts'
@@ -38,6 +38,7 @@ export type Folder = Omit<FolderUse, 'amount'> & {
 }
 
 type Place = Omit<Folder, 'id'>
+type User = Omit<Place, 'path' | 'isWhole'> & { readonly isOfPreview: boolean }
 
 export function listScopedContainers({ client }: FolderSources): Promise<readonly Container[]> {
   return listRecords(client, [`labels."${SHARE_LABEL}"`])
@@ -53,11 +54,11 @@ export async function listVolumeFolders(
   const volumes = (await sources.store.list()).filter(({ options }) => options.size === 0)
   const places = volumes.flatMap(({ name, mountpoint: path, taskIds, labels }) => {
     const isWhole = labels.has(ANONYMOUS_LABEL)
-    const named = `volume ${name} with 'tsswarm --node ${hostname()} volume rm ${name}', as an administrator`
+    const named = `, and then run 'tsswarm --node ${hostname()} volume rm ${name}' and 'tsswarm volume discard ${name}' as an administrator`
     return taskIds
       .flatMap((id) => users.get(id) ?? [])
-      .map((user): Place => {
-        const description = isWhole ? user.description : named
+      .map(({ isOfPreview, ...user }): Place => {
+        const description = user.description + (isWhole || isOfPreview ? '' : named)
         return { ...user, path, isWhole, description, kind: 'volume' }
       })
   })
@@ -107,10 +108,14 @@ export async function identify(
   return folders
 }
 
-function readUser(container: Container): Omit<Place, 'path' | 'isWhole'> {
+function readUser(container: Container): User {
+  const preview = container.labels.get(PREVIEW_LABEL) ?? ''
   return {
+    isOfPreview: preview !== '',
     share: container.labels.get(SHARE_LABEL) ?? '',
-    description: `service ${container.labels.get(SERVICE_NAME_LABEL)}`,
+    description: preview
+      ? `the preview with 'tsswarm stack expire ${preview}'`
+      : `service ${container.labels.get(SERVICE_NAME_LABEL)}`,
     taskId: container.id,
     isWriting: readVolumeUser(container).state === 'started',
   }

@@ -11,7 +11,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { MIB } from '../../../lib/amount.ts'
+import { formatMilliseconds, MIB } from '../../../lib/amount.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
@@ -36,12 +36,16 @@ import { releaseUnwritten } from './unwritten.ts'
 export type DiskGuardOptions = FolderSources & {
   readonly log: Log
   readonly stop: (taskId: string, reason: string) => Promise<void>
+  /** This must work without the disk, which may be too busy to answer. */
+  readonly kill: (taskId: string) => Promise<void>
 }
 
 /** `untilMs` is a time on the monotonic clock. */
-type Pause = { readonly reason: string; readonly lengthMs: number; readonly untilMs: number }
+type Pause = { readonly lengthMs: number; readonly untilMs: number }
 
 const LOOK_MS = 500
+/** While a task stops, the room is read this often. */
+const BRAKE_MS = 50
 /** A task waits at most this long for the baselines of its volumes. An empty one takes a moment. */
 const BASELINE_WAIT_MS = 1_000
 const BALLAST_BYTES_MAX = 128 * MIB
@@ -89,7 +93,7 @@ export class DiskGuard {
     this.#meters = [this.#bytes, new Meter(host, 'files')]
     this.#ballast = join(stateDirectory, 'ballast')
     this.#baselines = new Baselines(this.#meters, join(stateDirectory, 'disk-baselines.json'))
-    this.#firstLook = this.#logFailure(this.#baselines.load().then(() => this.#look()))
+    this.#firstLook = this.#baselines.load().then(() => this.#tend())
     void this.#watch()
   }
 
@@ -99,8 +103,7 @@ export class DiskGuard {
     if (share === '') return prepare()
     await raceTimeout(this.#firstLook, BASELINE_WAIT_MS)
     const version = `${serviceId} ${specVersion}`
-    const { untilMs = 0, reason: former } = this.#pauses.get(version) ?? {}
-    const reason = performance.now() < untilMs ? former : this.#reasons.get(share)
+    const reason = this.#reasons.get(share) ?? describePause(this.#pauses.get(version))
     if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
     await prepare()
     this.#versions.set(id, version)
@@ -124,8 +127,13 @@ export class DiskGuard {
   async #watch(): Promise<void> {
     const { signal } = this.#closed
     await this.#firstLook
-    while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false))
-      await this.#logFailure(this.#look())
+    while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false)) await this.#tend()
+  }
+
+  /** containerd may need the ballast's room before it can answer, so that goes after a failed look too. */
+  async #tend(): Promise<void> {
+    await this.#logFailure(this.#look())
+    if (this.#isShort) await this.#logFailure(this.#dropBallastIfFull())
   }
 
   /** A measurement fails if a container is removed meanwhile. The next one makes up for it. */
@@ -160,8 +168,7 @@ export class DiskGuard {
     }
     this.#reasons = reasons
     this.#isLookUnfinished = false
-    if (isShort) await this.#dropBallastIfFull()
-    else this.#noteRoom()
+    if (!isShort) this.#noteRoom()
   }
 
   #noteRoom(): void {
@@ -192,9 +199,9 @@ export class DiskGuard {
     this.#volumes = [...unused.map((each) => ({ ...each, isWriting: false })), ...used]
   }
 
-  /** Stops the writers of a scope's folders. If they have gone far beyond its share, it frees what it can. */
+  /** Stops the writers of a scope's folders. If they go far beyond its share, it kills them and frees what it can. */
   async #stop(share: string, reason: string, grown: readonly Folder[]): Promise<void> {
-    const { host, log, stop, stateDirectory } = this.#options
+    const { host, log, stop, kill, stateDirectory } = this.#options
     const { shares } = this.#bytes
     const isOverrun = async () => shares.isOverrun(await this.#bytes.read(stateDirectory))
     // If a volume has filled the disk, deleting a container's files would free little.
@@ -202,15 +209,15 @@ export class DiskGuard {
     const scratch = grown.find(({ kind, id }) => kind === 'scratch' && id === largestId)
     const volumes = new Set(grown.flatMap(({ kind, path }) => (kind === 'volume' ? path : [])))
     const tasks = new Set(grown.flatMap(({ taskId, isWriting }) => (isWriting ? taskId : [])))
-    const sinceMs = this.#roomyAtMs
     this.#stoppingCount++
     try {
-      if (await isOverrun()) for (const { taskId } of grown) this.#pause(taskId, reason)
+      const stopped = Promise.allSettled([...tasks].map((id) => stop(id, reason)))
       if (tasks.size > 0) log.warn({ tasks: [...tasks], reason }, 'stopping tasks')
-      await Promise.all([...tasks].map((id) => stop(id, reason)))
+      while (!(await isOverrun())) if (await raceTimeout(stopped, BRAKE_MS)) return
+      for (const { taskId } of grown) this.#pause(taskId)
+      await Promise.all([...tasks].map(kill))
       await this.#freeing.run(share, async () => {
-        for (const path of volumes)
-          if (await isOverrun()) await releaseUnwritten(host, path, sinceMs)
+        for (const path of volumes) if (await isOverrun()) await releaseUnwritten(host, path)
         // While there is room, a user can still copy files out of the ended container.
         if (!scratch || !(await isOverrun())) return
         await eraseFolder(host, scratch.path)
@@ -224,19 +231,18 @@ export class DiskGuard {
   }
 
   /** The first pause takes a minute. Each further one takes twice as long, up to an hour. */
-  #pause(taskId: string, reason: string): void {
+  #pause(taskId: string): void {
     const version = this.#versions.get(taskId)
     const former = this.#pauses.get(version ?? '') ?? { lengthMs: MINUTE_MS / 2, untilMs: 0 }
     if (version === undefined || performance.now() < former.untilMs) return
     const lengthMs = Math.min(2 * former.lengthMs, HOUR_MS)
-    this.#pauses.set(version, { reason, lengthMs, untilMs: performance.now() + lengthMs })
+    this.#pauses.set(version, { lengthMs, untilMs: performance.now() + lengthMs })
   }
 
   /** A task that is still being stopped would take this room too. */
   async #dropBallastIfFull(): Promise<void> {
-    const { used, total } = await this.#bytes.read(this.#options.stateDirectory)
-    if (total - used < FULL_BYTES && this.#stoppingCount === 0)
-      await rm(this.#ballast, { force: true })
+    const { free } = await this.#bytes.read(this.#options.stateDirectory)
+    if (free < FULL_BYTES && this.#stoppingCount === 0) await rm(this.#ballast, { force: true })
   }
 
   /** Measures the baselines of the scoped tasks' volumes, and allocates the ballast if it is missing. */
@@ -251,6 +257,11 @@ export class DiskGuard {
     const allocate = ['fallocate', '--length', String(bytes), this.#ballast]
     await Promise.all([measuring, isWanted && runCommand(this.#options.host, allocate)])
   }
+}
+
+function describePause(pause: Pause | undefined): string | undefined {
+  if (pause === undefined || performance.now() >= pause.untilMs) return undefined
+  return `an earlier task has filled the node's disk, so this version waits for ${formatMilliseconds(pause.lengthMs)}: deploy one that writes less, or enlarge the disk`
 }
 
 function describe(meter: Meter, share: string, taken: number, free: number): string {

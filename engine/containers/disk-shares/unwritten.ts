@@ -1,5 +1,4 @@
 /** Frees the room that files have allocated but never written, as `fallocate` leaves it. Their contents stay the same. */
-import { SECOND_MS } from '../../../lib/clock.ts'
 import { type Commands, runCommand } from '../../volumes/commands.ts'
 
 const FALLOCATE = process.arch === 'arm64' ? 47 : 285
@@ -13,6 +12,7 @@ const RELEASE = `use Fcntl; use IO::Handle; $SIG{IO} = 'IGNORE';
 ($F_SETLEASE, $F_GETLEASE, $SEEK_DATA, $SEEK_HOLE, $PUNCH_HOLE) = (1024, 1025, 3, 4, 3);
 sub isAlone { fcntl($_[0], $F_GETLEASE, 0) == F_WRLCK }
 FILE: for (@ARGV) {
+  next if (lstat)[12] < 128;
   sysopen my $file, $_, O_RDWR | O_NOFOLLOW | O_NONBLOCK or next;
   fcntl $file, $F_SETLEASE, F_WRLCK and $file->sync or next;
   my ($size, $blocks, $at, $written, @holes) = ((stat $file)[7, 12], 0, 0);
@@ -27,24 +27,10 @@ FILE: for (@ARGV) {
   isAlone($file) and truncate $file, $size
 }`
 
-/** Handles the files that have changed since `sinceMs`, and leaves out those that are open. */
-export async function releaseUnwritten(
-  host: Commands,
-  folder: string,
-  sinceMs: number,
-): Promise<void> {
-  const changed = ['-type', 'f', '-newerct', `@${Math.floor(sinceMs / SECOND_MS) - 1}`]
-  const argv = [
-    'find',
-    `${folder}/`,
-    '-xdev',
-    ...changed,
-    '-exec',
-    'perl',
-    '-e',
-    RELEASE,
-    '{}',
-    '+',
-  ]
-  await runCommand(host, argv, { writes: [folder] })
+/** Leaves out the files that are open. */
+export async function releaseUnwritten(host: Commands, folder: string): Promise<void> {
+  const each = ['-exec', 'perl', '-e', RELEASE, '{}', '+']
+  await runCommand(host, ['find', `${folder}/`, '-xdev', '-type', 'f', ...each], {
+    writes: [folder],
+  })
 }
