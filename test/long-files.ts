@@ -52,7 +52,7 @@ const SECONDS = {
   restic: 320,
   restore: 300,
   'run-options': 40,
-  shares: 90,
+  shares: 140,
   shield: 20,
   'sign-in': 80,
   standalone: 90,

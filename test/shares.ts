@@ -6,7 +6,7 @@
 import { MINUTE_MS } from '../lib/clock.ts'
 
 /** With a round number, daily or weekly runs would never reach some of the shares. */
-const TURN_MS = 331 * MINUTE_MS
+const TURN_MS = 340 * MINUTE_MS
 
 export type Share = { readonly files: readonly string[]; readonly seeds: readonly number[] }
 
