@@ -23,7 +23,7 @@ export class UnansweredPorts {
     return published.filter((port) => !this.#wereOpen.has(port))
   }
 
-  /** Returns where the task listens if no port has answered yet. `list` must have had this observation. */
+  /** Returns where the task listens if no port has answered yet. Call `list` with this observation first. */
   findSilence({ status }: TaskRecord, { trial }: Observation): Silence | undefined {
     if (this.#wereOpen.size > 0) return undefined
     return trial ? { listeners: trial.listeners.slice(0, LISTENERS_MAX) } : status.activity?.silence

@@ -74,7 +74,7 @@ export async function buildImages(
 ): Promise<BuiltImages> {
   const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
   const { isConfined } = builder
-  // A preview, a branch and a token's deployment are there to run the code at hand.
+  // A preview and a confined build must run the local sources, and never the published image.
   const mayPull = !isPreview && !isConfined && !given.flags.has('rebuild')
   const wanted: ServiceBuild[] = []
   for (const build of builds) {

@@ -1,6 +1,6 @@
 /**
  * Finds out from the host where a container listens. It needs nothing from the image. It connects only
- * to the ports that the look names, because some programs log or count such connections.
+ * to the ports in `look.untried`, because some programs log or count such connections.
  */
 import { once } from 'node:events'
 import { readlink } from 'node:fs/promises'

@@ -258,7 +258,11 @@ export class Preparation {
     const contents = this.#options.contents.listMounts(task.id, listFileTargets(container))
     const ociSpec = newSpec({
       task: spec,
-      container: task.isOfPreview ? { ...container, oomScoreAdj: FIRST_VICTIM } : container,
+      // A negative score needs a grant, so it holds in a preview too.
+      container:
+        task.isOfPreview && container.oomScoreAdj >= 0
+          ? { ...container, oomScoreAdj: FIRST_VICTIM }
+          : container,
       image: image.config,
       host: specHost,
       user,

@@ -1,7 +1,7 @@
 /**
  * Finds a new task that answers on none of its published TCP ports, so that its deployment is not
  * verified (`verification.ts`). One port is enough, because many Compose files publish another that
- * their program never opens. `agent/observations.ts` has the ports tried.
+ * their program never opens. The nodes connect to the ports (`agent/unanswered-ports.ts`).
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import { nameOf } from '../../../proto/object-name.ts'
@@ -42,7 +42,7 @@ export function findSilentService(
   return undefined
 }
 
-/** The tasks of Docker's clients and of the previous release are not tried. */
+/** A node does not connect to every task. For such a task, the ports on which it has listened decide. */
 function wasSilent({ endpoint, status }: Task): boolean {
   const { silence, listeningPorts = [] } = status?.activity ?? {}
   const published = listPublishedTargets(endpoint?.ports ?? [])
