@@ -316,6 +316,7 @@ export class ContainerdRuntime implements Runtime {
       stateDirectory,
       rootsDirectory,
       store,
+      freezer,
       listPids: (id) => cgroups.listPids(id),
       kill: (id) => cgroups.killAll(id),
       stop: (id, reason) => {
@@ -543,7 +544,9 @@ export class ContainerdRuntime implements Runtime {
       // one of these images. The airgap folder supplies images to nodes that cannot reach a
       // registry.
       await this.#airgap?.imported(signal)
-      await this.#diskGuard.admit(task, () => this.#preparation.prepare(task, signal, { onPull }))
+      await this.#diskGuard.admit(task, (allocationBytesMax) =>
+        this.#preparation.prepare(task, signal, { onPull, allocationBytesMax }),
+      )
     })
   }
 

@@ -83,6 +83,7 @@ export type PrepareOptions = {
    * pulled and must already be on the node.
    */
   readonly standalone?: StandaloneOptions
+  readonly allocationBytesMax?: number | undefined
 }
 
 /** Holds a prepared container's containerd record and the mounts of its root file system. */
@@ -116,7 +117,7 @@ export class Preparation {
   async prepare(
     task: Task,
     signal: AbortSignal,
-    { onPull, standalone }: PrepareOptions = {},
+    { onPull, standalone, allocationBytesMax }: PrepareOptions = {},
   ): Promise<void> {
     const container = containerOf(task, this.#options.templateHost)
     const spec = task.spec ?? emptyTaskSpec
@@ -141,7 +142,7 @@ export class Preparation {
         }),
       )
       const rootLabels = newMountLabels(host.facts.snapshotter, mounted)
-      const wanted = { spec, container, image, network, standalone, rootLabels }
+      const wanted = { spec, container, image, network, standalone, rootLabels, allocationBytesMax }
       const parts = await this.#assemble(task, wanted)
       throwIfAborted(signal)
       const record = await this.#record(task, parts)
@@ -225,6 +226,7 @@ export class Preparation {
       readonly network: NetworkOptions
       readonly rootLabels: ReadonlyMap<string, string>
       readonly standalone: StandaloneOptions | undefined
+      readonly allocationBytesMax: number | undefined
     },
   ): Promise<Parts> {
     const { spec, container, image } = wanted
@@ -275,6 +277,7 @@ export class Preparation {
       initPath,
       deviceEdits,
       standalone: wanted.standalone,
+      allocationBytesMax: wanted.allocationBytesMax,
     })
     return { image, stopSignal, mounts, network, spec: ociSpec, root }
   }

@@ -92,3 +92,16 @@ test('a scope has a share again when its files are gone, or the disk has room', 
 
   expect([emptied, enlarged].map((each) => each.listExceeded(room(400)).size)).toEqual([0, 0])
 })
+
+test('the scopes pause only when a nearly full disk gets ahead of its measurement, once for each new low', () => {
+  const shares = new DiskShares(5_000)
+  const look = (free: number): boolean => shares.isOutrun(room(free))
+
+  expect([9_000, 600, 510, 450, 400, 490, 400, 290].map(look)).toEqual([
+    ...[false, false, false, false, true],
+    ...[false, false, true],
+  ])
+  shares.observe(room(200))
+  shares.record(room(200), [])
+  expect([120, 90].map(look)).toEqual([false, true])
+})

@@ -25,6 +25,9 @@ const STEP_RATIO = 1 / 50
 /** A folder counts as growing only if it has gained this part of a step since the last measurement. */
 const WRITER_RATIO = 1 / 100
 
+/** While the disk is nearly full, it may get this part of the shared room ahead of the measurement. */
+const LEAD_RATIO = 1 / 10
+
 export class DiskShares {
   /** The caller renews these while the disk has room, and keeps them through a restart. */
   readonly baselines: Map<string, number> = new Map()
@@ -32,6 +35,8 @@ export class DiskShares {
   /** This map holds each folder's growth beyond its baseline, as of the last measurement. */
   #taken: ReadonlyMap<string, FolderUse> = new Map()
   #measuredUse: number | undefined
+  /** This is the highest use that was measured, or that caused a pause, since the disk is nearly full. */
+  #knownUse: number | undefined
 
   /** A tenth of the disk is shared, but no more than `sharedMax`. */
   constructor(sharedMax: number) {
@@ -45,6 +50,27 @@ export class DiskShares {
   /** Returns whether a writer was stopped too late. One that is stopped in time leaves nearly half of the shared part. */
   isOverrun(room: DiskRoom): boolean {
     return room.free < this.#getShared(room) / 3
+  }
+
+  /** Returns how much can be written before the disk is nearly full. */
+  measureLeeway(room: DiskRoom): number {
+    return room.free - this.#getShared(room) / 2
+  }
+
+  /** Returns the most that a task may allocate in one call. That cannot fill a disk which has leeway. */
+  getAllocationMax(room: DiskRoom): number {
+    return Math.floor(this.#getShared(room) / 4)
+  }
+
+  /**
+   * Returns whether the scopes must pause until the measurement has caught up. Only a new low counts,
+   * so a program that writes and deletes a large file again and again causes one pause.
+   */
+  isOutrun(room: DiskRoom): boolean {
+    const hasLeeway = this.measureLeeway(room) >= 0
+    const isAhead = room.used > (this.#knownUse ?? room.used) + this.#getShared(room) * LEAD_RATIO
+    if (hasLeeway || isAhead || this.#knownUse === undefined) this.#knownUse = room.used
+    return isAhead && !hasLeeway
   }
 
   /** Returns whether the folders should be measured. With enough room, it forgets what they took. */
@@ -71,6 +97,7 @@ export class DiskShares {
       ({ id, amount }) => amount - (this.#taken.get(id)?.amount ?? 0) >= least,
     )
     this.#taken = new Map(taken.map((use) => [use.id, use]))
+    this.#knownUse = Math.max(this.#knownUse ?? 0, this.#measuredUse ?? 0)
     const exceeded = this.listExceeded(room)
     return new Set(grown.filter(({ share }) => exceeded.has(share)).map(({ id }) => id))
   }
@@ -82,7 +109,7 @@ export class DiskShares {
       taken.set(share, (taken.get(share) ?? 0) + amount)
     // When somebody else fills the disk, a scope that has written little must go on running.
     const allowed = Math.max(room.free, this.#getShared(room) / 4)
-    const isNearlyFull = room.free < this.#getShared(room) / 2
+    const isNearlyFull = this.measureLeeway(room) < 0
     return new Map([...taken].filter(([, amount]) => isNearlyFull && amount > allowed))
   }
 

@@ -11,6 +11,7 @@ import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 const SLOW = { timeout: 90_000, interval: 500 }
 const USED_UP = 'the tasks of the token \\w+ have used up their share'
 const PAUSED = "has filled the node's disk, so this version waits for 1m"
+const FREE = '$(stat -f -c %a /data) * 4096'
 
 let cluster: Cluster
 let host: Host
@@ -55,9 +56,22 @@ function leaveLittleRoom(): string {
   return filler
 }
 
-/** A tmpfs allocates all or nothing, and the node may take some room meanwhile. */
+/** One call may allocate 51 MiB of this disk. A tmpfs allocates all or nothing, so small calls take the rest. */
 function takeAll(path: string): string {
-  return `until fallocate -l $(($(stat -f -c %a /data) * 4096 - 1048576)) ${path}; do :; done`
+  const loop = (bytes: number): string =>
+    `while fallocate -o $at -l ${bytes} ${path}; do at=$((at + ${bytes})); done`
+  return `trap '' TERM; at=0; ${loop(50 * MIB)}; ${loop(MIB)}`
+}
+
+/** Runs the script, and returns the least room that the disk had until the task has failed. */
+async function findLeastFree(name: string, script: string): Promise<number> {
+  let least = readFree()
+  using _timer = setInterval(() => {
+    least = Math.min(least, readFree())
+  }, 2)
+  await deploy(name, script)
+  await untilListed(name, 'Failed')
+  return least
 }
 
 function untilListed(name: string, state: string, reason = USED_UP): Promise<void> {
@@ -86,6 +100,23 @@ test.each([
   await cluster.untilRunning(host, `pr_${name}`, 1)
   await admin(`service rm pr_${name}`)
   await expect.poll(async () => (await cluster.listContainers(host)).size, SLOW).toBe(1)
+})
+
+test.each([
+  ['writes at full speed', 'fast', 'dd if=/dev/zero of=/file bs=64k'],
+  ['allocates the disk in one call', 'once', `fallocate -l $((${FREE} - 1048576)) /file`],
+])('a task that %s never fills it', async (_, name, script) => {
+  // A quick writer crosses the shared part of a smaller disk before anybody can react.
+  const resize = (size: string) =>
+    execFileSync('mount', ['-o', `remount,size=${size}`, host.stateDirectory])
+  resize('6g')
+
+  const least = await findLeastFree(name, `${script}; exec sleep 1d`)
+
+  await admin(`service rm pr_${name}`)
+  await expect.poll(readFree, SLOW).toBeGreaterThan(5_120 * MIB)
+  resize('2g')
+  expect(least).toBeGreaterThan(40 * MIB)
 })
 
 test('a file that is deleted but open counts', async () => {

@@ -53,7 +53,7 @@ test('room that root in a task has allocated comes back, and the data stays', as
   await deploy(
     'all',
     '--mount source=pr_all,target=/data',
-    'echo first >/data/log; fallocate -l 900G /data/log; exec sleep 9999',
+    'echo first >/data/log; n=0; while fallocate -o $((n * 100))M -l 100M /data/log; do n=$((n + 1)); done; exec sleep 9999',
   )
 
   await expect

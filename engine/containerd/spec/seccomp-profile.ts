@@ -25,6 +25,8 @@ export type SeccompRule = {
 }
 
 const ENOSYS = 38
+const EOPNOTSUPP = 95
+const FALLOC_FL_PUNCH_HOLE = 2
 /**
  * The socket family for the kernel's crypto API. It is blocked, because bugs in this API have
  * allowed privilege escalation (CVE-2026-31431).
@@ -53,7 +55,7 @@ const ALWAYS_ALLOWED: readonly string[] = [
     fstatfs64 chdir fchdir getcwd mkdir mkdirat rmdir mknod mknodat link linkat unlink unlinkat
     symlink symlinkat readlink readlinkat rename renameat renameat2 chmod fchmod fchmodat fchmodat2
     chown chown32 fchown fchown32 fchownat lchown lchown32 umask truncate truncate64 ftruncate
-    ftruncate64 fallocate utime utimes utimensat utimensat_time64 futimesat getdents getdents64
+    ftruncate64 utime utimes utimensat utimensat_time64 futimesat getdents getdents64
     sync syncfs fsync fdatasync sync_file_range readahead fadvise64 fadvise64_64 sendfile sendfile64
     splice tee vmsplice copy_file_range cachestat getxattr lgetxattr fgetxattr getxattrat setxattr
     lsetxattr fsetxattr setxattrat listxattr llistxattr flistxattr listxattrat removexattr
@@ -170,3 +172,24 @@ export const SECCOMP_RULES: readonly SeccompRule[] = [
   { names: ['bpf'], capabilities: ['CAP_BPF'] },
   { names: ['perf_event_open'], capabilities: ['CAP_PERFMON'] },
 ]
+
+/**
+ * Returns the rules for `fallocate`. A call that is too large fails as it does on a file system
+ * without that feature, so glibc and databases write the blocks instead. Freeing room is always allowed.
+ */
+export function listAllocationRules(bytesMax: number | undefined): readonly SeccompRule[] {
+  const names = ['fallocate']
+  if (bytesMax === undefined) return [{ names }]
+  const length = (op: OciSyscallArg['op']): OciSyscallArg => ({ index: 3, value: bytesMax, op })
+  const punching = (valueTwo: number): OciSyscallArg => ({
+    index: 1,
+    value: FALLOC_FL_PUNCH_HOLE,
+    valueTwo,
+    op: 'SCMP_CMP_MASKED_EQ',
+  })
+  return [
+    { names, args: [punching(FALLOC_FL_PUNCH_HOLE)] },
+    { names, args: [punching(0), length('SCMP_CMP_LE')] },
+    { names, args: [punching(0), length('SCMP_CMP_GT')], errno: EOPNOTSUPP },
+  ]
+}

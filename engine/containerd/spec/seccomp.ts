@@ -8,7 +8,7 @@
 import type { SeccompCalls, SeccompProfile } from '../../../rules/seccomp-profile.ts'
 import { isAtLeast } from './kernel-release.ts'
 import type { OciSeccomp, OciSyscall } from './oci.ts'
-import { SECCOMP_RULES, type SeccompRule } from './seccomp-profile.ts'
+import { listAllocationRules, SECCOMP_RULES, type SeccompRule } from './seccomp-profile.ts'
 
 export type SeccompFacts = {
   /** The CPU architecture as Node.js names it, such as x64 or arm64. */
@@ -17,6 +17,8 @@ export type SeccompFacts = {
   readonly kernelRelease: string
   /** The capabilities that the container's processes can have (the bounding set). */
   readonly capabilities: readonly string[]
+  /** If this is set, one call of `fallocate` may take no more. */
+  readonly allocationBytesMax?: number | undefined
 }
 
 const EPERM = 1
@@ -50,7 +52,9 @@ export function evaluateSeccomp(facts: SeccompFacts): OciSeccomp {
     defaultAction: 'SCMP_ACT_ERRNO',
     defaultErrnoRet: EPERM,
     architectures: ARCHITECTURES[facts.architecture] ?? [],
-    syscalls: SECCOMP_RULES.filter((rule) => defaultRuleApplies(rule, facts)).map(toSyscall),
+    syscalls: [...SECCOMP_RULES, ...listAllocationRules(facts.allocationBytesMax)]
+      .filter((rule) => defaultRuleApplies(rule, facts))
+      .map(toSyscall),
   }
 }
 

@@ -68,6 +68,7 @@ export type SpecInput = {
   readonly files: { readonly hosts: string; readonly hostname: string; readonly resolvConf: string }
   /** The settings that only standalone containers have. Undefined for the container of a task. */
   readonly standalone?: StandaloneOptions | undefined
+  readonly allocationBytesMax?: SeccompFacts['allocationBytesMax']
 }
 
 export type LimitsInput = {
@@ -205,7 +206,11 @@ export function newSpec(input: SpecInput): OciSpec {
         ...readonlyMounts,
       ],
       rootfsPropagation: input.rootPropagation,
-      ...newSeccomp(container, { ...host, capabilities }),
+      ...newSeccomp(container, {
+        ...host,
+        capabilities,
+        allocationBytesMax: input.allocationBytesMax,
+      }),
     },
   }
 }

@@ -3,9 +3,10 @@
  * so the node measures their folders while the disk is short of room. It stops the tasks that write
  * beyond their share, and refuses new ones. `rules/data/disk-shares.ts` decides.
  *
- * A quick writer can fill the disk before it is stopped. The node then deletes the container's own
- * files, and frees the room that a volume's files have allocated but not written. If that is not
- * enough, it deletes a file of ballast, so that its manager can store commands.
+ * `brake.ts` pauses a quick writer, and seccomp limits what one call can allocate. Many such calls
+ * can still fill the disk. The node then deletes the container's own files, and frees the room that a
+ * volume's files have allocated but not written. If that is not enough, it deletes a file of ballast,
+ * so that its manager can store commands.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
@@ -18,10 +19,13 @@ import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { Container } from '../../../proto/gen/containerd/containers.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { makeRoom } from '../../runtime/expendable-files.ts'
 import { eraseFolder, runCommand } from '../../volumes/commands.ts'
+import type { Freezer } from '../../volumes/freezer.ts'
 import { Baselines } from './baselines.ts'
+import { runBrake } from './brake.ts'
 import {
   type Folder,
   type FolderSources,
@@ -35,6 +39,7 @@ import { releaseUnwritten } from './unwritten.ts'
 
 export type DiskGuardOptions = FolderSources & {
   readonly log: Log
+  readonly freezer: Pick<Freezer, 'runFrozen'>
   readonly stop: (taskId: string, reason: string) => Promise<void>
   /** This must work without the disk, which may be too busy to answer. */
   readonly kill: (taskId: string) => Promise<void>
@@ -65,6 +70,9 @@ export class DiskGuard {
   readonly #renewals = new CoalescedRuns(() =>
     this.#provide((all) => this.#baselines.renew(all, () => !this.#isShort)),
   )
+  readonly #looks = new CoalescedRuns(() => this.#tend())
+  /** These are the tasks of all scopes, also those that an earlier daemon has started. */
+  readonly #tasks = new Set<string>()
   /** Two runs of `releaseUnwritten` would keep each other from the same file. */
   readonly #freeing = new KeyedLock()
   #stoppingCount = 0
@@ -75,6 +83,8 @@ export class DiskGuard {
   /** A volume stays in this list until the baselines are renewed, so it counts after its tasks are gone. */
   #volumes: readonly Folder[] = []
   #isShort = false
+  /** A writer that needed the brake gets no time to stop, because it would fill the disk in it. */
+  #isBraking = false
   /** The disk last had enough room at this wall-clock time. */
   #roomyAtMs = Date.now()
   /** The baselines are measured again at this time on the monotonic clock. */
@@ -93,19 +103,24 @@ export class DiskGuard {
     this.#meters = [this.#bytes, new Meter(host, 'files')]
     this.#ballast = join(stateDirectory, 'ballast')
     this.#baselines = new Baselines(this.#meters, join(stateDirectory, 'disk-baselines.json'))
-    this.#firstLook = this.#baselines.load().then(() => this.#tend())
+    this.#firstLook = this.#baselines.load().then(() => this.#looks.request())
     void this.#watch()
   }
 
-  /** Runs `prepare`, or throws SwarmError `resource-exhausted` if the task's scope has no share left. */
-  async admit(task: Task, prepare: () => Promise<void>): Promise<void> {
+  /**
+   * Runs `prepare` with the most that the task may allocate in one call. Throws SwarmError
+   * `resource-exhausted` if the task's scope has no share left.
+   */
+  async admit(task: Task, prepare: (allocationBytesMax?: number) => Promise<void>): Promise<void> {
     const { id, share, serviceId, specVersion } = task
     if (share === '') return prepare()
     await raceTimeout(this.#firstLook, BASELINE_WAIT_MS)
     const version = `${serviceId} ${specVersion}`
     const reason = this.#reasons.get(share) ?? describePause(this.#pauses.get(version))
     if (reason !== undefined) throw new SwarmError('resource-exhausted', reason)
-    await prepare()
+    const room = await this.#bytes.read(this.#options.stateDirectory)
+    await prepare(this.#bytes.shares.getAllocationMax(room))
+    this.#tasks.add(id)
     this.#versions.set(id, version)
     this.#hasNewFolders = true
     await raceTimeout(this.#logFailure(this.#additions.request()), BASELINE_WAIT_MS)
@@ -113,6 +128,7 @@ export class DiskGuard {
 
   /** The task's container is removed. */
   forget(taskId: string): void {
+    this.#tasks.delete(taskId)
     this.#versions.delete(taskId)
   }
 
@@ -126,8 +142,34 @@ export class DiskGuard {
 
   async #watch(): Promise<void> {
     const { signal } = this.#closed
+    const { stateDirectory, freezer, log } = this.#options
     await this.#firstLook
-    while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false)) await this.#tend()
+    void runBrake(
+      {
+        meter: this.#bytes,
+        stateDirectory,
+        freezer,
+        listTasks: () => [...this.#tasks],
+        onPause: (pause) => this.#lookDuring(pause),
+        onError: (error) => log.debug({ error }, 'the tasks of scopes could not be paused'),
+      },
+      signal,
+    )
+    while (await delay(LOOK_MS, true, { signal, ref: false }).catch(() => false))
+      await this.#looks.request()
+  }
+
+  async #lookDuring(pause: Promise<void>): Promise<void> {
+    this.#isBraking = true
+    await Promise.all([pause, this.#looks.request()]).finally(() => {
+      this.#isBraking = false
+    })
+  }
+
+  async #listContainers(): Promise<readonly Container[]> {
+    const containers = await listScopedContainers(this.#options)
+    for (const { id } of containers) this.#tasks.add(id)
+    return containers
   }
 
   /** containerd may need the ballast's room before it can answer, so that goes after a failed look too. */
@@ -184,7 +226,7 @@ export class DiskGuard {
   /** Returns the folders that still grow beyond their scope's share. */
   async #listWriters(meter: Meter, hasChanged: boolean): Promise<readonly Folder[]> {
     const sources = this.#options
-    const containers = await listScopedContainers(sources)
+    const containers = await this.#listContainers()
     if (containers.length > 0) await makeRoom(sources.stateDirectory)
     this.#noteVolumes(await listVolumeFolders(sources, containers))
     const own = await listContainerFolders(sources, containers, this.#roomyAtMs)
@@ -203,7 +245,11 @@ export class DiskGuard {
   async #stop(share: string, reason: string, grown: readonly Folder[]): Promise<void> {
     const { host, log, stop, kill, stateDirectory } = this.#options
     const { shares } = this.#bytes
-    const isOverrun = async () => shares.isOverrun(await this.#bytes.read(stateDirectory))
+    let wasBraked = false
+    const isOverrun = async (): Promise<boolean> => {
+      wasBraked ||= this.#isBraking
+      return wasBraked || shares.isOverrun(await this.#bytes.read(stateDirectory))
+    }
     // If a volume has filled the disk, deleting a container's files would free little.
     const largestId = shares.findLargest(share)?.id
     const scratch = grown.find(({ kind, id }) => kind === 'scratch' && id === largestId)
@@ -247,7 +293,7 @@ export class DiskGuard {
 
   /** Measures the baselines of the scoped tasks' volumes, and allocates the ballast if it is missing. */
   async #provide(measure: (volumes: readonly Folder[]) => Promise<void>): Promise<void> {
-    const containers = await listScopedContainers(this.#options)
+    const containers = await this.#listContainers()
     const volumes = await listVolumeFolders(this.#options, containers)
     this.#noteVolumes(volumes)
     const { total } = await this.#bytes.read(this.#options.stateDirectory)
