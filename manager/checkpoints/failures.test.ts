@@ -258,6 +258,24 @@ test('a point does not name a revision that was replaced before any of its tasks
   expect(points.find(({ id }) => id === deployedPointId)?.origin?.revision).toBe(1)
 })
 
+test('a point names a replaced revision whose task has started while the point was awaited', () => {
+  const swarm = open()
+  swarm.held.add('stop')
+  swarm.deploy('v2')
+  swarm.pass(5 * SECOND_MS)
+
+  swarm.held.add('checkpoint')
+  swarm.deploy('v3')
+  swarm.release('stop')
+  swarm.pass(SECOND_MS)
+  swarm.release('checkpoint')
+  swarm.pass(MINUTE_MS)
+
+  const { points, deployedPointId } = swarm.state()
+  expect(swarm.starts).toContain('db v2 on v1')
+  expect(points.find(({ id }) => id === deployedPointId)?.origin?.revision).toBe(2)
+})
+
 test("the automatic rollback of a service writes nothing into another deployment's point", () => {
   const swarm = open({ db: {}, web: { mounts: [] } })
   swarm.updateImage('v2')

@@ -22,7 +22,7 @@ import {
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
-import { getOrigin } from '../model/checkpoints/origin.ts'
+import { getOrigin, withLateStart } from '../model/checkpoints/origin.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
 import { isGoingBack, isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -161,7 +161,8 @@ function withInstant(
   { isAwaited, setKey }: CheckpointRound,
   point: Checkpoint,
 ): Checkpoint {
-  if (isAwaited) return { ...point, wallMs }
+  if (isAwaited)
+    return { ...point, wallMs, origin: point.origin && withLateStart(view, point.origin) }
   const origin = getOrigin(view, setKey, point.origin?.volumeIds ?? [])
   return { ...point, wallMs, asOfWallMs: wallMs, origin }
 }

@@ -4,7 +4,7 @@
  */
 import { crc32c } from '../../../lib/crc32c.ts'
 import { emptyPointOrigin, type PointOrigin } from '../../../proto/gen/checkpoints.ts'
-import type { Service } from '../../../proto/gen/objects.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
 import type { View } from '../../store/view.ts'
@@ -26,7 +26,7 @@ export function getOrigin(view: View, key: string, volumeIds: readonly string[])
   // The specs of a deployment that still waits have not written anything.
   if (services.some(awaitsCheckpoint)) {
     const [former] = listSet(view, key).flatMap((volume) => stateOf(volume).formerOrigin ?? [])
-    return { ...emptyPointOrigin, ...former, volumeIds }
+    return withLateStart(view, { ...emptyPointOrigin, ...former, volumeIds })
   }
   const revision = listRevisions(view, key)[0]?.revision ?? 0
   const isChanged = revision === 0 || listChangedSince(view, key).length > 0
@@ -58,6 +58,32 @@ export function getFormerOrigin(view: View, after: View, key: string): PointOrig
     !hasRun(view, service) &&
     !isStarting(service)
   return changed.length > 0 && changed.every(isSkipped) ? earlier : origin
+}
+
+/** A task of a replaced deployment may still start while the next one waits for its point. */
+export function withLateStart(view: View, origin: PointOrigin): PointOrigin {
+  const revisions = listRevisions(view, origin.stack).toReversed()
+  const number = findRevisionOf(view, origin.stack, origin) ?? Number.POSITIVE_INFINITY
+  const since = revisions.filter(({ revision }) => revision >= number)
+  const started = listStackServices(view, origin.stack)
+    .filter(awaitsCheckpoint)
+    .flatMap((service) => {
+      const isOwn = (spec: ServiceSpec): boolean => nameOfSpec(spec) === nameOfSpec(service.spec)
+      const tasks = [...view.tasks.by('service', service.id)]
+      return tasks
+        .filter((task) => task.desiredState === 'running' && !isWaitingTask(task, service))
+        .flatMap((task) => {
+          const has = (spec: ServiceSpec) =>
+            isOwn(spec) && isSameProgram(task, { ...service, spec })
+          return since.find(({ services }) => services.some(has))?.revision ?? []
+        })
+    })
+  const revision = Math.max(0, ...started)
+  return revision > number ? { ...origin, revision, changesSum: 0 } : origin
+}
+
+function isWaitingTask(task: Task, service: Service): boolean {
+  return !hasStarted(task) && isSameProgram(task, service)
 }
 
 /** Returns whether a task has started with the service's present program. */

@@ -170,9 +170,9 @@ export class VolumeDataChecker implements StepChecker {
     const volume = this.#view?.volumes.get(copy.volumeId)
     const former = this.#former.get(copy)
     const askedMs = this.#discardMs.get(copy.name) ?? -Infinity
-    // A node's own volume of this name has no marker. It counts from the time that it is listed.
-    const sinceMs =
-      copy.volumeId === '' ? this.#foundMs.get(`${nodeId}/${copy.name}`) : former?.sinceMs
+    // A node's own volume of this name, or that of a forgotten one, counts from the time that it is listed.
+    const foundMs = volume === undefined ? this.#foundMs.get(`${nodeId}/${copy.name}`) : undefined
+    const sinceMs = former?.sinceMs ?? foundMs
     const isAsked = sinceMs !== undefined && askedMs + REQUEST_MAX_MS >= sinceMs
     const lost = listMissing(copy.history, former ? former.passedOn : this.#madeFrom.get(copy))
     if (volume?.epoch === copy.epoch || (lost.length > 0 && !isAsked))
