@@ -15,3 +15,6 @@ export function findSubpath(path: string, folder: string): string | undefined {
 export function namesOf(path: string): readonly string[] {
   return path.split('/').filter((name) => name !== '' && name !== '.')
 }
+
+/** Matches a relative path without the names `.` and `..`. */
+export const INNER_PATH: RegExp = /^(?!\.\.?(?:\/|$))(?!.*\/\.{0,2}(?:\/|$))[^/]/s

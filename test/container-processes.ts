@@ -321,6 +321,7 @@ export class TestContainers {
         volumeSharing: {
           look: (wanted) => Readable.from([Buffer.from(`${JSON.stringify(wanted)}\n`)]),
           upload: (_wanted, archive) => finished(Readable.from(archive).resume()),
+          merge: () => Promise.reject(new Error('these containers have no volumes')),
         },
         listBackups: async () => [
           { id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7, marks: undefined },

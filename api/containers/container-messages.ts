@@ -66,11 +66,11 @@ export async function* outputOf(
   }
 }
 
-/** Sends an archive as input, and returns when the node has taken all of it. */
+/** Sends an archive as input, and returns the node's output when it has taken all of it. */
 export async function sendArchive(
   stream: ContainerStream,
   body: AsyncIterable<Uint8Array>,
-): Promise<void> {
+): Promise<Uint8Array> {
   const sending = sendInput(stream, body)
   // Ignore errors from sending the archive. Sending can fail because the container's node
   // rejected the archive, and then the node's reply has the more useful error.
@@ -80,7 +80,7 @@ export async function sendArchive(
   // Wait for the node's reply, but stop if the upload fails, for example because the client
   // disconnected. After a failed upload, the node would never reply, because it is still waiting
   // for the rest of the archive.
-  await Promise.race([ended, sending.then(() => ended)])
+  return Promise.race([ended, sending.then(() => ended)])
 }
 
 async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array>): Promise<void> {
@@ -89,9 +89,12 @@ async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array
   await stream.send({ body: { kind: 'input', input: { data: new Uint8Array(), end: true } } })
 }
 
-async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
-  while ((await nextMessage(messages))?.kind !== 'exit') {
-    // Wait for the `exit` message, with which the container's node confirms that it has received
-    // the whole archive.
+/** With `exit`, the node confirms that it has received the whole archive. */
+async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<Uint8Array> {
+  const output: Uint8Array[] = []
+  for (;;) {
+    const body = await nextMessage(messages)
+    if (body?.kind === 'exit') return Buffer.concat(output)
+    if (body?.kind === 'output') output.push(body.output.data)
   }
 }

@@ -57,6 +57,7 @@ import { timelineRoutes } from './swarm/timelines.ts'
 import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
 import { volumeLookRoutes } from './swarm/volume-looks.ts'
+import { volumeMergeRoutes } from './swarm/volume-merges.ts'
 import { volumeStatusRoutes } from './swarm/volume-status.ts'
 import { volumeUploadRoutes } from './swarm/volume-uploads.ts'
 import { systemRoutes } from './system.ts'
@@ -84,6 +85,7 @@ export const ROUTES: readonly Route[] = [
   ...timelineRoutes,
   ...volumeLookRoutes,
   ...volumeUploadRoutes,
+  ...volumeMergeRoutes,
   ...imageTransferRoutes,
   ...imageRoutes,
   ...buildRoutes,

@@ -38,6 +38,8 @@ export type Changed = {
 export type VerdictOptions = {
   /** Learns of a failure before the wait for its rollback begins. */
   readonly onFailure?: ((text: string) => void) | undefined
+  /** Runs as soon as the managers go back to the former version. */
+  readonly onRollback?: (() => Promise<void>) | undefined
   readonly isQuiet: boolean
   readonly timeoutMs: number
   /** The managers end an atomic deployment in time, so the command waits for them without a limit. */
@@ -69,7 +71,7 @@ type Wait = Context & {
 export async function awaitVerdict(
   context: Context,
   changed: Changed,
-  { isQuiet, timeoutMs, isAtomic, skipsWatch, onFailure }: VerdictOptions,
+  { isQuiet, timeoutMs, isAtomic, skipsWatch, onFailure, onRollback }: VerdictOptions,
   showTasks: ShowTasks,
 ): Promise<void> {
   const { world } = context
@@ -105,6 +107,7 @@ export async function awaitVerdict(
   const endMs = givesUp ? Math.min(wait.endMs, world.nowMs() + VERDICT_MS) : wait.endMs
   const last = await awaitEnd({ ...wait, endMs, isQuiet: isQuiet || !!seen })
   if (last === 'interrupted') throw newUnverified(changed)
+  if (isUndone(last)) await onRollback?.()
   if (last?.State === 'failed') throw await explain(wait, last, seen)
   if (last?.State === 'replaced' && seen === undefined) throw newUnverified(changed, REPLACED)
   for (const note of last?.State === 'passed' ? last.Notes : [])

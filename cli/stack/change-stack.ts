@@ -12,7 +12,7 @@ import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
-type Kind = Pick<VerdictOptions, 'onFailure'> & {
+type Kind = Pick<VerdictOptions, 'onFailure' | 'onRollback'> & {
   readonly isRollback?: boolean
   readonly isAtomic?: boolean
 }
@@ -24,7 +24,7 @@ type Kind = Pick<VerdictOptions, 'onFailure'> & {
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   send: () => Promise<StackChanges>,
-  { isRollback = false, isAtomic = false, onFailure }: Kind = {},
+  { isRollback = false, isAtomic = false, onFailure, onRollback }: Kind = {},
 ): Promise<void> {
   const timeoutMs = readTimeoutMs(flags)
   const reply = await send()
@@ -47,6 +47,7 @@ export async function changeStack(
         isRollback,
         isAtomic,
         onFailure,
+        onRollback,
       })
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)

@@ -52,6 +52,7 @@ import { changeStack, readTimeoutMs } from './change-stack.ts'
 import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
+import { type FolderMerge, mergeFolder, undoMerges } from './folders/folder-merges.ts'
 import { type FolderUpload, uploadFolder } from './folders/folder-uploads.ts'
 import { withdrawUploads } from './folders/withdrawal.ts'
 import {
@@ -82,6 +83,8 @@ type Prepared = {
   readonly send: () => Promise<StackChanges>
   /** The uploads that `send` has completed. */
   readonly sent: readonly FolderUpload[]
+  /** Takes back the changed files that `send` has merged into volumes. */
+  readonly undo: () => Promise<void>
 }
 
 /** The maximum size of a deployment in bytes. The daemon refuses larger requests. */
@@ -118,7 +121,7 @@ export async function deployStack(
   )
   const ownImages = await chooseOwnImages(given, project, { stack, stored })
   const source = { ...files, project: withOwnImages(project, stack, ownImages), ownImages }
-  const { objects, built, send, sent } = await prepareDeployment(given, source)
+  const { objects, built, send, sent, undo } = await prepareDeployment(given, source)
   const declared = mapFollowing(project.model)
   const isPreview = isPreviewOf(flags, stored)
   if (declared && isPreview)
@@ -133,7 +136,7 @@ export async function deployStack(
     return printPlan(given, withBuilds(await send(), built))
   }
   try {
-    await changeStack(given, send, { isAtomic: flags.has('atomic') })
+    await changeStack(given, send, { isAtomic: flags.has('atomic'), onRollback: undo })
   } catch (error) {
     if (flags.has('atomic')) await withdrawUploads(given, sent)
     throw error
@@ -176,7 +179,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const files = await withLaterFaults(given, whole, () =>
     withProjectFiles(mapped, context, { client, isPreview, dataFrom: expiry.DataFrom }),
   )
-  const { objects, uploads } = files
+  const { objects, uploads, merges } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
   const hasBuilds = builds.length + files.large.length > 0
@@ -242,8 +245,10 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
     throw locateError(error, error.refusal, origin)
   }
   const sent: FolderUpload[] = []
+  const merged: FolderMerge[] = []
+  const undo = (): Promise<void> => undoMerges(given, merged.splice(0))
   const send = async (): Promise<StackChanges> => {
-    if (!isPlan && uploads.length > 0) {
+    if (!isPlan && uploads.length + merges.length > 0) {
       // A stack that is refused must not wait for its upload, or leave a copy that grows old.
       await request.check().catch(locate)
       for (const upload of uploads) {
@@ -251,9 +256,18 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
         sent.push(upload)
       }
     }
-    return request.send(isPlan).catch(locate)
+    try {
+      for (const merge of isPlan ? [] : merges) {
+        merged.push(merge)
+        await mergeFolder(given, merge)
+      }
+      return await request.send(isPlan).catch(locate)
+    } catch (error) {
+      await undo()
+      throw error
+    }
   }
-  return { objects, built, send, sent }
+  return { objects, built, send, sent, undo }
 }
 
 /**

@@ -2,6 +2,8 @@
 import type { Invocation } from '../command.ts'
 import { confirmVolumeLoss } from '../confirm.ts'
 import { mayReplace } from '../loss-flag.ts'
+import { needsSums } from '../stack/folders/data-source.ts'
+import { isVolumeOfFolder } from '../stack/folders/folder-volumes.ts'
 import { usageError } from '../usage-error.ts'
 import { findVolume } from './calls.ts'
 import { moveFolder } from './move-folder.ts'
@@ -27,7 +29,8 @@ export async function importFolder(given: Invocation): Promise<void> {
     })
   if (isOfNode) return moveFolder(given, { name, node, folder: path })
   const waiver = flags.has('allow-inconsistent') ? undefined : 'add --allow-inconsistent'
-  const upload = await readUpload(folder, folder, waiver)
+  const read = await readUpload(folder, folder, waiver)
+  const upload = { ...read, hasSums: isVolumeOfFolder(name) && needsSums(read.listing) }
   const id = await sendUpload(given, upload, { name, body: { Node: flags.text('node'), Replace } })
   world.print(await awaitOperation(given, { name, id }))
 }

@@ -17,12 +17,14 @@ import { HardLinks } from '../../lib/io/hard-links.ts'
 import { joinPieces, type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import type { Input } from '../../rules/api/operations.ts'
+import { formatSums, keyOfPath, SUMS_FILE } from '../../rules/data/folder-merge.ts'
 import { toRequest } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { permissionsOf, withSlashes } from '../local-files.ts'
 import { newDisplay } from '../service/wait.ts'
 import { canRedraw } from '../text/colour.ts'
 import { sendChange } from './calls.ts'
+import { addOwnFile, isMerged, stampOf, withSums } from './file-sums.ts'
 
 export type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 type Request = Input<'POST /volumes/:name/import'>
@@ -33,8 +35,14 @@ export type Upload = {
   readonly shown: string
   /** The entries whose owner means nothing in a container, so that every user may write to them. */
   readonly opens: 'none' | 'public-folders' | 'all'
+  /** If this is set, the volume gets the sums of the files, so that later deployments can merge changes. */
+  readonly hasSums?: boolean
+  /** Every checkout has all files of such a folder, so a later merge deletes those that it lacks. */
+  readonly areSettings?: boolean
 }
 
+/** Docker Desktop lets every user of a container write to the folders of macOS and Windows. */
+export const OWN_OPENING: Upload['opens'] = process.platform === 'linux' ? 'none' : 'all'
 const SMALL_FILE_BYTES = 65_536
 const PROGRESS_MS = { terminal: 200, plain: 5_000 }
 
@@ -48,8 +56,7 @@ export async function readUpload(
     throw describeFailure(error, shown)
   })
   await checkAtRest(listing, shown, waiver)
-  // Docker Desktop lets every user of a container write to the folders of macOS and Windows.
-  return { listing, shown, opens: process.platform === 'linux' ? 'none' : 'all' }
+  return { listing, shown, opens: OWN_OPENING }
 }
 
 /** Returns a text by which `compareFolder` recognises this state of the folder. */
@@ -70,6 +77,11 @@ export function compareFolder(
   return names === was[2] ? 'same' : 'other'
 }
 
+/** Returns whether this very folder was uploaded, and no file of it has been touched since. */
+export function isAsUploaded(listing: FolderListing, fingerprint: string): boolean {
+  return newFingerprint(listing) === fingerprint
+}
+
 /** Begins the import and sends the files. Returns the id of the operation. */
 export async function sendUpload(
   given: CommandContext,
@@ -87,9 +99,19 @@ export async function sendUpload(
     const top = listing.entries[0]?.stats.isFile() ? basename(upload.shown) : '.'
     const add: TarWriter['add'] = (entry, data = []) =>
       writer.add(withAccess(entry, upload), progress.count(data))
-    await addListing({ add }, listing, top).catch((error: unknown) => {
+    const sums = new Map<string, string>()
+    const entries = listing.entries.filter((entry) => entry.name !== SUMS_FILE)
+    const summing = upload.hasSums ? withSums({ add }, sums) : { add }
+    await addListing(summing, { ...listing, entries }, top).catch((error: unknown) => {
       throw describeFailure(error, shown)
     })
+    const sent = entries.flatMap(({ name, stats }) => {
+      const path = name || top
+      const [sum, stamp] = [isMerged(name) && sums.get(path), stampOf(stats)]
+      const named = upload.areSettings ? path : undefined
+      return sum ? [[keyOfPath(path), { sum, stamp, path: named }] as const] : []
+    })
+    if (sent.length > 0) await addOwnFile(writer, formatSums(new Map(sent)))
     // Without its end, the node refuses the archive.
     await checkUnchanged(listing, shown)
   })
@@ -152,7 +174,7 @@ async function* readData(path: string, sizeBytes: number): AsyncGenerator<Uint8A
     throw refusal(`${path} has changed while it was copied: stop what writes to it`, 'aborted')
 }
 
-function withAccess(entry: TarEntry, { opens }: Upload): TarEntry {
+export function withAccess(entry: TarEntry, { opens }: Upload): TarEntry {
   const isFolder = entry.kind === 'folder'
   const isOpen = opens === 'all' || (opens !== 'none' && isFolder && (entry.mode & 0o004) !== 0)
   return isOpen ? { ...entry, mode: entry.mode | (isFolder ? 0o777 : 0o666) } : entry

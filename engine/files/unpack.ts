@@ -152,7 +152,7 @@ async function removeOtherKind(
 }
 
 /** Opens a folder, creating any missing folders along the path. */
-async function openFolder(root: string, names: readonly string[]): Promise<FileHandle> {
+export async function openFolder(root: string, names: readonly string[]): Promise<FileHandle> {
   try {
     return (await openInRoot(root, names.join('/'), { isLastFollowed: true })).handle
   } catch (error) {
@@ -259,7 +259,7 @@ function splitArchivePath(path: string): readonly string[] {
  * Sets an unpacked file's owner and permissions. The owner is set first, because chown clears the
  * setuid bit.
  */
-async function setAttributes(file: FileHandle, entry: TarEntry): Promise<void> {
+export async function setAttributes(file: FileHandle, entry: TarEntry): Promise<void> {
   await file.chown(entry.uid, entry.gid)
   await file.chmod(entry.mode)
   await file.utimes(entry.modifiedMs / 1_000, entry.modifiedMs / 1_000)

@@ -2,9 +2,15 @@
  * The interfaces between the volumes of a node and the rest of the swarm. The code in `node/volumes`
  * connects both to the network. `proto/volume-streams.proto` describes the messages.
  */
-import type { LookAtCopy, UploadToVolume } from '../../proto/gen/container-streams.ts'
+
+import type {
+  LookAtCopy,
+  MergeIntoVolume,
+  UploadToVolume,
+} from '../../proto/gen/container-streams.ts'
 import type { VolumePart, VolumeRead } from '../../proto/gen/volume-streams.ts'
 import type { VolumeSource } from '../../proto/gen/volumes.ts'
+import type { MergeReply } from '../../rules/api/volume-merges.ts'
 
 /** Sends a reader's messages, and yields the source's. `signal` ends the exchange. */
 export type VolumeExchange = (
@@ -51,4 +57,5 @@ export interface VolumeSharing {
   look(wanted: LookAtCopy, signal: AbortSignal): AsyncIterable<Uint8Array>
   /** Gives an `import` job its archive, and resolves when the job has unpacked all of it. */
   upload(wanted: UploadToVolume, archive: AsyncIterable<Uint8Array>): Promise<void>
+  merge(wanted: MergeIntoVolume, archive: AsyncIterable<Uint8Array>): Promise<MergeReply>
 }

@@ -33,7 +33,7 @@ import type { HealthMonitor } from '../problems/health-monitor.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
 import { connectApi, forwardPort } from './socket-streams.ts'
-import { lookAtCopy, uploadToVolume } from './volume-jobs.ts'
+import { lookAtCopy, mergeIntoVolume, uploadToVolume } from './volume-jobs.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
   readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks' | 'ports'> &
@@ -160,6 +160,13 @@ export class ContainerStreams {
       await uploadToVolume(this.#options.runtime, wanted.uploadToVolume, inputOf(messages))
       return stream.send(DONE)
     }
+    if (wanted?.kind === 'mergeIntoVolume')
+      return mergeIntoVolume(
+        this.#options.runtime,
+        wanted.mergeIntoVolume,
+        inputOf(messages),
+        stream,
+      )
     if (wanted?.kind === 'listBackups') return this.#listBackups(wanted.listBackups, stream)
     if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime

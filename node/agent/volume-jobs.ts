@@ -3,11 +3,13 @@
 import type { JobReport, VolumeEffect } from '../../agent/volumes.ts'
 import type { JobResult, VolumeData } from '../../engine/runtime/volume-data.ts'
 import type { VolumeSharing } from '../../engine/runtime/volume-sharing.ts'
+import { MIB } from '../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type {
   FromContainer,
   LookAtCopy,
+  MergeIntoVolume,
   ToContainer,
   UploadToVolume,
 } from '../../proto/gen/container-streams.ts'
@@ -20,7 +22,7 @@ export type VolumeJobsOptions = {
   readonly report: (jobId: string, report: JobReport) => void
 }
 
-type VolumeRuntime = { readonly volumeSharing?: Pick<VolumeSharing, 'look' | 'upload'> }
+type VolumeRuntime = { readonly volumeSharing?: Pick<VolumeSharing, 'look' | 'upload' | 'merge'> }
 
 export class VolumeJobs {
   readonly #options: VolumeJobsOptions
@@ -99,6 +101,21 @@ export async function uploadToVolume(
   archive: AsyncIterable<Uint8Array>,
 ): Promise<void> {
   await getSharing(runtime).upload(wanted, archive)
+}
+
+/** The reply names files, so it can be too large for one message. */
+export async function mergeIntoVolume(
+  runtime: VolumeRuntime,
+  wanted: MergeIntoVolume,
+  archive: AsyncIterable<Uint8Array>,
+  stream: Pick<BidiStream<ToContainer, FromContainer>, 'send'>,
+): Promise<void> {
+  const reply = Buffer.from(JSON.stringify(await getSharing(runtime).merge(wanted, archive)))
+  for (let at = 0; at < reply.length; at += MIB) {
+    const data = reply.subarray(at, at + MIB)
+    await stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
+  }
+  await stream.send({ body: { kind: 'exit', exit: { exitCode: 0 } } })
 }
 
 function getSharing({ volumeSharing }: VolumeRuntime): NonNullable<VolumeRuntime['volumeSharing']> {

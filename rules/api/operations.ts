@@ -23,6 +23,7 @@ import { SIGN_IN } from './sign-in.ts'
 import { STACK_SETTINGS } from './stack-settings.ts'
 import { STACKS } from './stacks.ts'
 import { TIMELINES } from './timeline.ts'
+import { VOLUME_MERGES } from './volume-merges.ts'
 import { VOLUMES } from './volumes.ts'
 
 export const OPERATIONS = {
@@ -43,6 +44,7 @@ export const OPERATIONS = {
   ...STACK_SETTINGS,
   ...TIMELINES,
   ...VOLUMES,
+  ...VOLUME_MERGES,
 }
 
 type Declared = typeof OPERATIONS

@@ -109,14 +109,12 @@ test("a new folder is writable for each service's user, and nested ones are shar
 
 test('a later deployment keeps the data, and the files can be taken out', async () => {
   write({ 'uploads/new': 'stale' })
+  chownSync(join(project, 'uploads/new'), 1_234, 77)
   const [code, output] = await deploy('shop', SHOP)
   const archive = join(project, 'out.tar')
   await run('volume', 'look', 'shop_dir.uploads', '-o', archive)
 
-  expect([code, output]).toEqual([
-    0,
-    expect.stringContaining('./uploads has changed since its upload'),
-  ])
+  expect([code, output]).toEqual([0, expect.stringContaining('./uploads has other data')])
   expect(execFileSync('tar', ['-xOf', archive, 'new'], { encoding: 'utf8' })).toBe('new\n')
 })
 
@@ -135,6 +133,38 @@ test('a large read-only folder follows deployments and rollbacks', async () => {
   expect(await shell('site_web', look)).toBe('149\ntwo\ntouch: /www/0: Read-only file system')
   await run('stack', 'rollback', 'site')
   expect(await shell('site_web', look)).toBe('150\none\ntouch: /www/0: Read-only file system')
+})
+
+const PHP = [
+  `php: { image: "${IMAGE}", ${QUICK}, volumes: ["./web:/web"],`,
+  `  command: [sh, -c, 'grep -q broken /web/0.php || exec sleep 1d; exit 1'] }`,
+]
+
+test("changed code reaches its volume, the service's files stay, and a bad version is taken back", async () => {
+  write(Object.fromEntries(Array.from({ length: 120 }, (_, at) => [`web/${at}.php`, 'one\n'])))
+  await deploy('mail', PHP)
+  await shell('mail_php', 'echo own >/web/1.php; chown 33 /web/0.php')
+  const look = 'stat -c %u /web/0.php; cat /web/0.php /web/1.php'
+
+  write({ 'web/0.php': 'two\n' })
+  expect(await deploy('mail', PHP)).toEqual([0, expect.stringContaining('mail_php: updated')])
+  expect(await shell('mail_php', look)).toBe('33\ntwo\nown')
+
+  write({ 'web/0.php': 'broken\n' })
+  expect(await deploy('mail', PHP)).toEqual([1, expect.stringContaining('were taken back')])
+  expect(await shell('mail_php', look)).toBe('33\ntwo\nown')
+})
+
+test('a merge knows what was sent after its volume has moved', async () => {
+  await untilCopied(cluster, 'mail_dir.web')
+  const { Home } = await untilVolume(cluster, 'mail_dir.web', 'to exist', () => true)
+  const other = cluster.hosts.find(({ name }) => name !== asJson(Home)['Node'])
+  expect((await run('volume', 'move', 'mail_dir.web', other?.name ?? ''))[0]).toBe(0)
+
+  write({ 'web/0.php': 'three\n', 'web/1.php': 'mine\n' })
+
+  expect(await deploy('mail', PHP)).toEqual([1, expect.stringContaining('changed too: 1.php.')])
+  await run('stack', 'rm', 'mail')
 })
 
 test('one command moves a folder of a host into a volume', async () => {

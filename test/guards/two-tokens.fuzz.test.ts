@@ -31,6 +31,7 @@ const LEFT_OUT: Readonly<Record<string, string>> = {
   'POST /tsswarm/v1/sign-in/end': 'it takes no token, and ends only the sign-in in its body',
   'POST /tsswarm/v1/stacks/:name/follow/webhook': 'it takes no token',
   'POST /tsswarm/v1/volumes/:name/upload': 'it needs a node that takes files',
+  'POST /tsswarm/v1/volumes/:name/merge': 'it needs a node that takes files',
   'POST /tsswarm/v1/ui/links': 'a session has the rights of its token',
   'DELETE /tsswarm/v1/ui/links/:id': 'a session has the rights of its token',
   'POST /tsswarm/v1/ui/sessions': 'a session has the rights of its token',

@@ -164,7 +164,7 @@ test.each([
 test.each(['', ':ro'])('a sent folder%s is read-only, so no write is lost', async (mode) => {
   swarm = await StackSwarm.start({ files: { 'theme/sample': 'x' } })
   mkdirSync(swarm.pathOf('theme/new'))
-  const { err } = await swarm.deploy(fileOf(`./theme:/u${mode}`))
+  const { err } = await swarm.deploy(fileOf(`./theme:/u${mode}`, 'deploy: { replicas: 2 }'))
 
   expect(err.includes('writes to it fail')).toBe(mode === '')
   expect(mountsOf()).toMatchObject([

@@ -5,7 +5,6 @@
  */
 import { existsSync, statSync } from 'node:fs'
 import { mapOrRefuse, runOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
-import { AUTOSCALE_LABEL } from '../../../lib/docker/autoscale-label.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { CONTAINER, PLACEMENT } from '../../../lib/docker/spec-paths.ts'
 import { isCode } from '../../../lib/errors.ts'
@@ -26,9 +25,19 @@ import type { StackObjects } from '../../../rules/stack/map-project.ts'
 import { applyAll, type StackContext, unlessEmpty } from '../../../rules/stack/mapping.ts'
 import type { Client } from '../../client.ts'
 import { listDeployed } from '../deployed-specs.ts'
-import { type Bind, findDeployedSpec, listBinds, listTargets, MOUNTS, wasSent } from './binds.ts'
-import { hasDataFile, isFilledFromTemplates, isNamedLikeFile } from './data-source.ts'
+import {
+  type Bind,
+  describeLostFiles,
+  findDeployedSpec,
+  isSpread,
+  listBinds,
+  listTargets,
+  MOUNTS,
+  wasSent,
+} from './binds.ts'
+import { hasDataFile, hasTemplates, isNamedLikeFile } from './data-source.ts'
 import { type LargeSource, toImageMounts } from './folder-images.ts'
+import { type FolderMerge, withMergeLabel } from './folder-merges.ts'
 import { type FolderUpload, type Planning, planUpload } from './folder-uploads.ts'
 import {
   type FolderVolume,
@@ -57,6 +66,7 @@ type Outcome = {
 export type ProjectFiles = {
   readonly objects: StackObjects
   readonly uploads: readonly FolderUpload[]
+  readonly merges: readonly FolderMerge[]
   readonly large: readonly LargeSource[]
   readonly deployed: readonly Json[]
   /** The lines to print after the notes about the services. */
@@ -72,7 +82,8 @@ export async function withProjectFiles(
   { client, isPreview, dataFrom }: Omit<Planning, 'warn'>,
 ): Promise<ProjectFiles> {
   const binds = mapOrRefuse(objects.Services, (spec) => listBinds(spec, context)).flat()
-  if (binds.length === 0) return { objects, uploads: [], large: [], deployed: [], messages: [] }
+  if (binds.length === 0)
+    return { objects, uploads: [], merges: [], large: [], deployed: [], messages: [] }
   const swarm = await readSwarm(client, context)
   const kept = new Map(
     binds.flatMap((bind) => {
@@ -88,7 +99,7 @@ export async function withProjectFiles(
     volumes.map((each) => planUpload(each, context, { isPreview, dataFrom, warn, client })),
   )
   const bySource = Map.groupBy(open, ({ source }) => source)
-  const [decided, uploads] = runOrRefuse(
+  const [decided, due] = runOrRefuse(
     () =>
       mapOrRefuse(open, (bind) => {
         const sharers = bySource.get(bind.source) ?? []
@@ -103,13 +114,16 @@ export async function withProjectFiles(
   const fresh = volumes.find(({ status }) => status === undefined)
   if (fresh !== undefined && !isPreview)
     warn(
-      `note: the data of these folders lives in the swarm from now on, and no deployment overwrites it: an administrator gets it out with 'tsswarm volume look ${fresh.name} -o FILE.tar'`,
+      `note: the data of these folders lives in the swarm from now on, and deployments add only what you change: an administrator gets it out with 'tsswarm volume look ${fresh.name} -o FILE.tar'`,
     )
   const outcomes = new Map([...kept, ...decided].map(([{ mount }, outcome]) => [mount, outcome]))
   const large = [...outcomes.values()].flatMap((each) => each.large ?? [])
+  const merges = due.filter((each): each is FolderMerge => 'offer' in each)
+  const Services = objects.Services.map((spec) => withMergeLabel(spec, merges, swarm.deployed))
   return {
-    objects: withObjects(objects, outcomes),
-    uploads,
+    objects: withObjects({ ...objects, Services }, outcomes),
+    uploads: due.filter((each) => !('offer' in each)),
+    merges,
     large,
     deployed: swarm.deployed,
     messages,
@@ -198,7 +212,10 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
       `${found.reason}, and the nodes do not have it: put the files into the project or the image, or write an absolute path and a constraint such as node.hostname==NODE`,
     )
   const sent = 'reason' in found ? EMPTY_FOLDER : found
-  const isScratch = isFilledFromTemplates(bind, sent)
+  const isScratch = hasTemplates(
+    bind,
+    sent.files.map((file) => file.path),
+  )
   if (!isSendable && inner.length === 0) checkEmpty(bind, 'reason' in found, swarm)
   else if (isWritten && hasDataFile(source, sent))
     throw bind.refuse('is the project itself and holds data: mount a folder with the data alone')
@@ -236,10 +253,7 @@ function checkLarge(large: LargeSource, reason: string): void {
 /** Docker shows an empty folder too. But a site that was not built must not replace the live one. */
 function checkEmpty(bind: Bind, isMissing: boolean, { deployed }: Swarm): void {
   const what = isMissing ? 'does not exist' : 'has no files'
-  if (wasSent(bind, deployed))
-    throw bind.refuse(
-      `${what}, but the service has files from it: restore or build them, or remove the mount`,
-    )
+  if (wasSent(bind, deployed)) throw bind.refuse(describeLostFiles(isMissing))
   if (isMissing && (isNamedLikeFile(bind.source) || !mayCreate(bind)))
     throw bind.refuse(`${what}: create it, or remove the mount`)
   bind.say(`${what}, so the service gets an empty folder, which is read-only`)
@@ -286,12 +300,8 @@ function runsHere({ spec, source }: Bind, { local }: Swarm): boolean {
  * service with a task on several nodes has always had a folder on each, and goes on like that.
  */
 function keep({ mount, spec, isReadOnly }: Bind, before: Json): Outcome {
-  const isSpread =
-    at(spec, 'Mode', 'Global') !== undefined ||
-    at(spec, 'Labels', AUTOSCALE_LABEL) !== undefined ||
-    numberAt(spec, 'Mode', 'Replicated', 'Replicas') > 1
   const CreateMountpoint =
-    isSpread && !isReadOnly ? at(before, 'BindOptions', 'CreateMountpoint') : undefined
+    isSpread({ spec }) && !isReadOnly ? at(before, 'BindOptions', 'CreateMountpoint') : undefined
   const BindOptions = unlessEmpty(compact({ ...objectAt(mount, 'BindOptions'), CreateMountpoint }))
   return { mounts: [compact({ ...objectAt(mount), BindOptions })] }
 }

@@ -3,10 +3,11 @@ import { homedir } from 'node:os'
 import { posix } from 'node:path'
 import { mapOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
 import { findNode, itemsOf } from '../../../lib/compose/node.ts'
+import { AUTOSCALE_LABEL } from '../../../lib/docker/autoscale-label.ts'
 import { FILES_LABEL } from '../../../lib/docker/labels.ts'
 import { CONTAINER } from '../../../lib/docker/spec-paths.ts'
 import type { SwarmError } from '../../../lib/errors.ts'
-import { at, type Json, listAt, textAt } from '../../../lib/json/json.ts'
+import { at, type Json, listAt, numberAt, textAt } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { locateFile } from '../../../rules/file-target.ts'
 import { findServiceKey, note, type StackContext } from '../../../rules/stack/mapping.ts'
@@ -85,7 +86,16 @@ export function isGlobal({ spec }: Pick<Bind, 'spec'>): boolean {
   return at(spec, 'Mode', 'Global') !== undefined
 }
 
-export function findDeployedSpec({ spec }: Bind, deployed: readonly Json[]): Json {
+/** Returns whether the service can have several tasks. */
+export function isSpread({ spec }: Pick<Bind, 'spec'>): boolean {
+  return (
+    isGlobal({ spec }) ||
+    at(spec, 'Labels', AUTOSCALE_LABEL) !== undefined ||
+    numberAt(spec, 'Mode', 'Replicated', 'Replicas') > 1
+  )
+}
+
+export function findDeployedSpec({ spec }: Pick<Bind, 'spec'>, deployed: readonly Json[]): Json {
   return deployed.find((each) => textAt(each, 'Name') === textAt(spec, 'Name'))
 }
 
@@ -97,6 +107,11 @@ export function wasSent(bind: Bind, deployed: readonly Json[]): boolean {
   if (mount === undefined) return listFiles(before).includes(bind.target)
   const isInside = (path: string): boolean => findSubpath(path, bind.target) !== undefined
   return textAt(mount, 'Type') === 'tmpfs' && listFiles(before).some(isInside)
+}
+
+export function describeLostFiles(isMissing: boolean): string {
+  const what = isMissing ? 'does not exist' : 'has no files'
+  return `${what}, but the service has files from it: restore or build them, or remove the mount`
 }
 
 function listFiles(spec: Json): readonly string[] {

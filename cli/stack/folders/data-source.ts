@@ -1,14 +1,22 @@
 /**
  * Guesses whether the services keep data in the source of a writable bind mount, because most
  * Compose files mark no mount as read-only. A wrong guess loses nothing: a sent file refuses every
- * write, and a deployment warns if the folder of a volume has changed.
+ * write, and a deployment merges the user's changes into a volume.
  */
 import { statSync } from 'node:fs'
 import { posix } from 'node:path'
-import { type FolderEntry, type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
+import {
+  type FolderEntry,
+  type FolderListing,
+  inFolder,
+  listFolder,
+} from '../../../lib/io/folder-listing.ts'
+import { textAt } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
-import { type Bind, isGlobal, listTargets } from './binds.ts'
+import { DATABASE_SIGNS } from '../../../rules/data/database-signs.ts'
+import { MERGE_ENTRIES_MAX } from '../../../rules/data/folder-merge.ts'
+import { type Bind, isGlobal, isSpread, listTargets } from './binds.ts'
 import { BYTES_MAX, ENTRIES_MAX, readSource, type Source } from './read-source.ts'
 
 /** The beginning of a source's listing. Only a container's user can read many a database. */
@@ -18,7 +26,7 @@ const DATA_FILE =
   /\.(?:db|sqlite3?|mdb|rdb|aof|wal|log)$|(?:^|\/)(?:PG_VERSION|postmaster\.pid|ibdata1|ibtmp1|WiredTiger|mongod\.lock|acme\.json)$/
 /** Docker would create a folder of such a name, which no program expects. */
 const FILE_NAME =
-  /\.(?:conf|cnf|cfg|ini|env|json|ya?ml|toml|xml|properties|template|sql|sh|py|js|php|html|txt|pem|crt|key|db|sqlite3?)$|file$/i
+  /\.(?:conf|cnf|cfg|ini|env|json|ya?ml|toml|xml|properties|template|sql|sh|py|js|mjs|ts|rb|lua|php|twig|html|css|htaccess|txt|pem|crt|key|db|sqlite3?)$|file$/i
 const DATA_WORDS: ReadonlySet<string> = new Set([
   ...['data', 'db', 'database', 'pgdata', 'appdata', 'storage', 'store', 'state', 'cache', 'tmp'],
   ...['upload', 'uploads', 'media', 'files', 'attachments', 'documents', 'library', 'content'],
@@ -63,13 +71,42 @@ export function hasDatabase({ path, entries }: FolderListing): boolean {
   return entries.some(({ name }) => DATA_FILE.test(name || path) && !isOther(name || path))
 }
 
+/**
+ * Returns the names of the entries that a program has written, and not the user with this ID. One
+ * state of a database must never be mixed with another.
+ */
+export function listProgramFiles({ path, entries }: FolderListing, uid?: bigint): Set<string> {
+  const names = new Set(entries.map(({ name }) => name))
+  const databases = new Set<string>()
+  const found = new Set<string>()
+  // A folder comes before its contents.
+  for (const { name, stats } of entries) {
+    const has = (entry: string): boolean => names.has(inFolder(name, entry))
+    const isInside = name !== '' && databases.has(posix.dirname(name).replace(/^\.$/, ''))
+    const isTop = stats.isDirectory() && DATABASE_SIGNS.some(([, ...signs]) => signs.every(has))
+    if (isInside || isTop) databases.add(name)
+    // People edit a container's settings with sudo.
+    const isForeign = uid !== undefined && stats.uid !== uid && !FILE_NAME.test(name || path)
+    const isData = DATA_FILE.test((name || path).replace(/-(?:wal|shm|journal)$/, ''))
+    if (isInside || isTop || isData || (isForeign && !stats.isDirectory())) found.add(name)
+  }
+  return found
+}
+
+/** Returns whether later deployments can merge changes of this folder into its volume. */
+export function needsSums(listing: FolderListing): boolean {
+  const held = listProgramFiles(listing)
+  const hasOwn = listing.entries.some(({ name, stats }) => !stats.isDirectory() && !held.has(name))
+  return hasOwn && listing.entries.length <= MERGE_ENTRIES_MAX
+}
+
 export function hasDataFile(source: string, { files }: Source): boolean {
   return files.some(({ path }) => DATA_FILE.test(path || source))
 }
 
 /** Returns whether the service is likely to write its settings into the folder at each start. */
-export function isFilledFromTemplates({ isReadOnly, target }: Bind, { files }: Source): boolean {
-  const hasTemplate = files.some(({ path }) => /\.(?:template|tmpl)$/.test(path))
+export function hasTemplates({ isReadOnly, target }: Bind, names: readonly string[]): boolean {
+  const hasTemplate = names.some((name) => /\.(?:template|tmpl)$/.test(name))
   return hasTemplate && !isReadOnly && SETTINGS_TARGET.test(target)
 }
 
@@ -101,6 +138,24 @@ export function looksLikeData(
   if (writers.some(isNamedLikeData)) return true
   if (isAll(SETTINGS_TARGET)) return false
   return !isOwnWork(glance, project) || files.length > ENTRIES_MAX || bytes > BYTES_MAX
+}
+
+/**
+ * Returns whether a folder that does not look like data needs a volume all the same, because a
+ * service could write to it under Docker Compose. A volume would tie several tasks to one node.
+ */
+export function mayBeWritten(sharers: readonly Bind[], glance: Glance): boolean {
+  if (typeof glance === 'string' || isFile(glance) || isBare(glance)) return false
+  const isWriter = (bind: Bind): boolean =>
+    !bind.isReadOnly &&
+    !READ_TARGET.test(bind.target) &&
+    !hasTemplates(
+      bind,
+      glance.entries.map(({ name }) => name),
+    )
+  const startsFirst = ({ spec }: Bind): boolean =>
+    textAt(spec, 'UpdateConfig', 'Order') === 'start-first'
+  return sharers.some(isWriter) && !sharers.some((each) => isSpread(each) || startsFirst(each))
 }
 
 /**

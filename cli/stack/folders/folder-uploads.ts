@@ -1,9 +1,9 @@
-/** Uploads a folder into its volume before the first deployment, and never again. */
+/** Uploads a folder into its volume before the first deployment. `folder-merges.ts` sends later changes. */
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
-import { messageOf, SwarmError } from '../../../lib/errors.ts'
-import { listFolder } from '../../../lib/io/folder-listing.ts'
+import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
+import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
 import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
 import { formatLosses } from '../../../rules/data/accepted-losses.ts'
@@ -12,13 +12,21 @@ import type { Client } from '../../client.ts'
 import {
   type CommandContext,
   compareFolder,
+  OWN_OPENING,
   readUpload,
   sendUpload,
   type Upload,
 } from '../../volume/upload.ts'
 import { awaitOperation } from '../../volume/wait.ts'
-import { isGlobal, MOUNTS } from './binds.ts'
-import { hasDatabase, hasDataFiles, isBare, isOwnWork } from './data-source.ts'
+import { describeLostFiles, isGlobal, MOUNTS } from './binds.ts'
+import { hasDatabase, hasDataFiles, isBare, isOwnWork, needsSums } from './data-source.ts'
+import {
+  compareWithVolume,
+  describeConflicts,
+  type FolderMerge,
+  formatPaths,
+  hasSettings,
+} from './folder-merges.ts'
 import { type FolderVolume, mayCreate } from './folder-volumes.ts'
 
 export type FolderUpload = Upload & { readonly name: string }
@@ -30,12 +38,13 @@ export type Planning = Pick<CommandContext, 'client'> & {
   readonly warn: (line: string) => void
 }
 
-/** Says what becomes of the folder. Returns its upload if one is due, and throws if it is refused. */
+/** Says what becomes of the folder. Returns its upload or merge if one is due, and throws if it is refused. */
 export async function planUpload(
   volume: FolderVolume,
-  { project, repository }: StackContext,
-  { isPreview, dataFrom, warn, client }: Planning,
-): Promise<FolderUpload | undefined> {
+  context: StackContext,
+  planning: Planning,
+): Promise<FolderUpload | FolderMerge | undefined> {
+  const { isPreview, dataFrom } = planning
   const { name, status, glance, shown, source, binds } = volume
   const [first] = binds
   if (first === undefined) return undefined
@@ -49,8 +58,11 @@ export async function planUpload(
     )
   if (status !== undefined && !isUnfilled(status)) {
     say(`is kept in volume ${name}`)
-    const news = isPreview ? undefined : await describeChange(volume, status, client)
-    if (news !== undefined) warn(news)
+    if (isPreview || status.Imported?.Folder) return undefined
+    if (!isBare(glance)) return planMerge(volume, status, context, planning)
+    // A site that was not built must not pass for deployed.
+    if (status.Imported && (await hasSettings(planning.client, name)))
+      throw first.refuse(describeLostFiles(glance === 'missing'))
     return undefined
   }
   if (status?.State === 'needs-restore' && isBare(glance))
@@ -77,16 +89,72 @@ export async function planUpload(
     )
   const waiver = `upload it with 'tsswarm volume import --allow-inconsistent ${name} ${shown}'`
   const upload = await readUpload(source, shown, waiver)
-  say(`is uploaded once, and becomes the volume ${name}`)
+  const advice = ': if the service only reads it, add :ro, so that it can run on any node'
+  say(`is uploaded, and becomes the volume ${name}${volume.areSettings ? advice : ''}`)
   const { listing } = upload
-  // No container has written such files, so their owner says nothing about the service's user.
-  const isSeed =
-    repository !== undefined || (isOwnWork(listing, project.folder) && !hasDataFiles(listing))
+  const { areSettings } = volume
   return {
     ...upload,
     name,
-    opens: upload.opens === 'all' ? 'all' : isSeed ? 'public-folders' : 'none',
+    areSettings,
+    opens: chooseOpening(listing, context),
+    hasSums: needsSums(listing),
   }
+}
+
+function chooseOpening(
+  listing: FolderListing,
+  { project, repository }: StackContext,
+): Upload['opens'] {
+  // No container has written such files, so their owner says nothing about the service's user.
+  const isSeed =
+    repository !== undefined || (isOwnWork(listing, project.folder) && !hasDataFiles(listing))
+  return OWN_OPENING === 'none' && isSeed ? 'public-folders' : OWN_OPENING
+}
+
+/** Returns the merge if it stores anything. Throws if a change of the user cannot arrive. */
+async function planMerge(
+  volume: FolderVolume,
+  status: VolumeStatus,
+  context: StackContext,
+  { warn, client }: Planning,
+): Promise<FolderMerge | undefined> {
+  const { name, shown, source, binds } = volume
+  const refuse = (text: string): SwarmError => binds[0]?.refuse(text) ?? refusal(text)
+  const skip = (error: unknown): undefined =>
+    void warn(
+      `note: ${shown} could not be compared with its upload, and volume ${name} stays as it is: ${messageOf(error)}`,
+    )
+  const listing = await listFolder(source).catch(skip)
+  if (listing === undefined) return undefined
+  const state = compareFolder(listing, status.Imported?.Fingerprint ?? '')
+  const upload = {
+    listing,
+    opens: chooseOpening(listing, context),
+    areSettings: volume.areSettings,
+  }
+  const place = { client, project: context.project.folder }
+  const merge = await compareWithVolume(volume, upload, place).catch((error: unknown) => {
+    // A host that is down must not stop the deployments of a folder that nobody has touched.
+    if (state === 'same') return skip(error)
+    throw refuse(`cannot be compared with volume ${name}: ${messageOf(error)}`)
+  })
+  const { Changed = [], Held, Missing = 0, IsCurrent = true } = merge?.reply ?? {}
+  const conflicts = merge && describeConflicts(merge)
+  if (conflicts !== undefined) throw refuse(conflicts)
+  if (state !== 'same' && Held?.length !== 0) {
+    await checkDatabase(volume, status, listing, client)
+    const what = Held ? `files that a program has written (${formatPaths(Held)})` : 'other data'
+    warn(
+      `warning: ${shown} has ${what}, and volume ${name} keeps its own: to replace all its data, run 'tsswarm volume import --replace ${name} ${shown}'`,
+    )
+  }
+  if (Changed.length > 0) warn(`note: ${shown} updates volume ${name}: ${formatPaths(Changed)}`)
+  if (Missing > 0)
+    warn(
+      `note: ${shown} lacks ${Missing} of the files that were uploaded, and volume ${name} keeps them: to delete them there, use 'tsswarm task exec'`,
+    )
+  return IsCurrent ? undefined : merge
 }
 
 /** Uploads a folder. `services` are the specs that will mount its volume. */
@@ -123,27 +191,16 @@ function isUnfilled({ State, Nodes, Outcomes }: VolumeStatus): boolean {
 }
 
 /** Throws if the folder's database may be the live one, because no service has gone on with its upload. */
-async function describeChange(
-  { name, shown, source, glance, binds }: FolderVolume,
+async function checkDatabase(
+  { name, shown, binds }: FolderVolume,
   { Imported, Users }: VolumeStatus,
+  listing: FolderListing,
   client: Client,
-): Promise<string | undefined> {
-  if (isBare(glance) || Imported?.Folder) return undefined
-  const listing = await listFolder(source).catch(messageOf)
-  if (typeof listing === 'string')
-    return `note: ${shown} could not be compared with its upload, and volume ${name} stays as it is: ${listing}`
-  const state = compareFolder(listing, Imported?.Fingerprint ?? '')
-  if (state === 'same') return undefined
+): Promise<void> {
   const isOpen = Imported && hasDatabase(listing) && !client.acceptedLosses.includes(name)
-  if (isOpen && binds[0] && !(await isInService(client, Users))) {
-    const text = `has a database that has changed since its upload, and the services would start without those changes (to upload it again, run 'tsswarm volume import --replace ${name} ${shown}')`
-    throw binds[0].refuse(formatLosses([{ volume: name, text }]))
-  }
-  const what =
-    state === 'changed'
-      ? `warning: ${shown} has changed since its upload`
-      : `${Imported ? 'note' : 'warning'}: ${shown} has files that were not uploaded`
-  return `${what}, and volume ${name} stays as it is: if the services only read the folder, add :ro; to replace their data with it, run 'tsswarm volume import --replace ${name} ${shown}'`
+  if (!isOpen || binds[0] === undefined || (await isInService(client, Users))) return
+  const text = `has a database that has changed since its upload, and the services would start without those changes (to upload it again, run 'tsswarm volume import --replace ${name} ${shown}')`
+  throw binds[0].refuse(formatLosses([{ volume: name, text }]))
 }
 
 /** A stack whose deployments have all failed has not taken over from the old system. */

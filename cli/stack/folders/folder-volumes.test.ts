@@ -15,12 +15,11 @@ import { homedir } from 'node:os'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { SwarmError } from '../../../lib/errors.ts'
-import { readTar } from '../../../lib/io/tar.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import { removeVolume } from '../../../manager/volumes/removal.ts'
-import type { FromContainer } from '../../../proto/gen/container-streams.ts'
 import { type CliResult, runCli } from '../../../test/cli-world.ts'
+import { FolderNode } from '../../../test/folder-node.ts'
 import { StackSwarm } from '../../../test/stack-swarm.ts'
 import { reportJobs } from '../../../test/volume-world.ts'
 import { nameOfVolume } from './folder-volumes.ts'
@@ -28,39 +27,14 @@ import { nameOfVolume } from './folder-volumes.ts'
 type Files = Readonly<Record<string, string>>
 
 let swarm: StackSwarm
-/** The entries of each archive that a node has received, as `NAME MODE TEXT`. */
+let node: FolderNode
 let uploads: string[][]
-let onUpload: () => void
 afterEach(() => swarm.close())
 
 async function start(files: Files = {}, nodes = 3): Promise<void> {
   swarm = await StackSwarm.start({ files, nodes })
-  uploads = []
-  onUpload = () => undefined
-  swarm.cli.backend.container = () => {
-    const pieces: Uint8Array[] = []
-    const ended = Promise.withResolvers<void>()
-    return {
-      signal: new AbortController().signal,
-      close: () => undefined,
-      send: async ({ body }) => {
-        if (body?.kind !== 'input') return
-        if (pieces.push(body.input.data) === 1) onUpload()
-        if (body.input.end) ended.resolve()
-      },
-      async *[Symbol.asyncIterator](): AsyncGenerator<FromContainer> {
-        await ended.promise
-        const lines: string[] = []
-        for await (const { entry, data } of readTar(pieces)) {
-          let text = entry.target
-          for await (const piece of data) text += Buffer.from(piece).toString('utf8', 0, 20)
-          lines.push(`${entry.name} ${entry.mode.toString(8)} ${text}`.trim())
-        }
-        uploads.push(lines)
-        yield { body: { kind: 'exit', exit: { exitCode: 0 } } }
-      },
-    }
-  }
+  node = new FolderNode(swarm)
+  uploads = node.uploads
 }
 
 function run(...args: readonly string[]): Promise<CliResult> {
@@ -97,10 +71,11 @@ test.each<readonly [string, Files, string, number]>([
   ['./uploads:/x', { 'uploads/a.png': 'x' }, 'shop_dir.uploads:/x', 1],
   ['./wp-content:/x', { 'wp-content/index.php': 'x' }, 'shop_dir.wp-content:/x', 1],
   ['./d:/config', { 'd/a.yaml': 'x' }, 'shop_dir.d:/config', 1],
+  ['./d:/x', { 'd/README.md': 'x' }, 'shop_dir.d:/x', 1],
   ['./d:/x', MANY, 'shop_dir.d:/x', 1],
   ['./acme.json:/x', { 'acme.json': '{}' }, `${nameOfVolume('shop', 'acme.json')}/acme.json:/x`, 1],
-  ['./d:/x', { 'd/a.conf': 'x' }, 'tmpfs:/x:ro', 0],
-  ['./data/nginx:/etc/nginx', { 'data/nginx/a.conf': 'x' }, 'tmpfs:/etc/nginx:ro', 0],
+  ['./d:/x', { 'd/a.conf': 'x' }, 'shop_dir.d:/x', 1],
+  ['./data/nginx:/etc/nginx', { 'data/nginx/a.conf': 'x' }, 'shop_dir.data.nginx:/etc/nginx', 1],
   [
     './db:/docker-entrypoint-initdb.d',
     { 'db/a.sql': 'x' },
@@ -157,8 +132,9 @@ test('no two paths get the same volume', async () => {
   for (const name of names) expect(name).toMatch(/^shop_dir\.[\w.-]{1,70}$/)
 })
 
-test('a folder is uploaded once with its modes and links, and a later change gets a warning', async () => {
+test('a database is uploaded once with its modes and links, and a later change gets a warning', async () => {
   await start({ 'db/PG_VERSION': '17', 'db/base/1': 'rows' })
+  mkdirSync(swarm.pathOf('db/global'), 0o700)
   for (const [name, mode] of [
     ['db', 0o700],
     ['db/base', 0o750],
@@ -180,6 +156,7 @@ test('a folder is uploaded once with its modes and links, and a later change get
       '. 700',
       './PG_VERSION 600 17',
       './base 750',
+      './global 700',
       './link 777 /elsewhere',
       './base/1 640 rows',
       './base/2 640 ./base/1',
@@ -189,7 +166,7 @@ test('a folder is uploaded once with its modes and links, and a later change get
   expect(first.err).toContain("gets it out with 'tsswarm volume look shop_dir.db -o FILE.tar'")
   expect(second.err).toContain('web: ./db is kept in volume shop_dir.db')
   expect(
-    [second, third, fourth].map(({ err }) => err.includes('warning: ./db has changed')),
+    [second, third, fourth].map(({ err }) => err.includes('warning: ./db has other data')),
   ).toEqual([false, true, false])
   expect(mountsOf()).toEqual(['shop_dir.db:/x'])
 })
@@ -271,7 +248,7 @@ test('a plan, a refused stack and a preview upload nothing', async () => {
   const preview = await deploy({ web: './data:/d' }, '--expires', '1h')
 
   expect([refused.code, plan.code, preview.code, uploads]).toEqual([1, 2, 0, []])
-  expect(plan.err).toContain('./data is uploaded once')
+  expect(plan.err).toContain('./data is uploaded')
   expect(preview.err).toContain('because a preview gets no data')
 })
 
@@ -312,7 +289,7 @@ test('a folder in which a program has a file open for writing is refused, even w
 
 test('an upload fails if the folder changes meanwhile, and the next deployment repeats it', async () => {
   await start({ 'data/a': 'x'.repeat(20_000_000) })
-  onUpload = () => swarm.write({ 'data/b': 'late' })
+  node.onRequest = () => swarm.write({ 'data/b': 'late' })
   const failed = await deploy({ web: './data:/d' })
   swarm.cli.backend.play()
 
@@ -323,7 +300,7 @@ test('an upload fails if the folder changes meanwhile, and the next deployment r
     needsRestore: true,
     nodeId: '',
   })
-  onUpload = () => undefined
+  node.onRequest = () => undefined
   await deploy({ web: './data:/d' })
   expect(uploads).toEqual([expect.arrayContaining([expect.stringMatching(/^\.\/b \d+ late/)])])
 })

@@ -18,6 +18,7 @@ import {
   isFile,
   isSentAnyway,
   looksLikeData,
+  mayBeWritten,
 } from './data-source.ts'
 import { isWithin } from './read-source.ts'
 
@@ -27,6 +28,8 @@ export type FolderVolume = Pick<Bind, 'source' | 'path' | 'shown'> & {
   readonly glance: Glance
   /** The volume holds the source as one file. */
   readonly isFile: boolean
+  /** Nothing suggests data. The folder is a volume only because a service may write to it. */
+  readonly areSettings: boolean
   /** Undefined if the swarm has no such volume yet. */
   readonly status: VolumeStatus | undefined
   readonly binds: Bind[]
@@ -53,6 +56,10 @@ export function nameOfVolume(stack: string, path: string): string {
   return `${stack}_dir.${readable}..${hash}`
 }
 
+export function isVolumeOfFolder(name: string): boolean {
+  return name.includes('_dir.')
+}
+
 export async function listFolderVolumes(
   binds: readonly Bind[],
   situation: Situation,
@@ -65,7 +72,17 @@ export async function listFolderVolumes(
     const status = situation.volumes.get(name)
     // The file may be missing in this checkout.
     const holdsFile = status?.Imported?.Fingerprint.startsWith('file') ?? isFile(glance)
-    return { source, path, shown, name, glance, isFile: holdsFile, status, binds: [] }
+    return {
+      source,
+      path,
+      shown,
+      name,
+      glance,
+      isFile: holdsFile,
+      areSettings: false,
+      status,
+      binds: [],
+    }
   }
   const outerFirst = binds.toSorted((a, b) => a.source.length - b.source.length)
   for (const [path, sharers] of Map.groupBy(outerFirst, (bind) => bind.path)) {
@@ -84,13 +101,15 @@ export async function listFolderVolumes(
     const mounted = outerPaths.flatMap((each) => found.get(each) ?? [])[0]
     const former = outerPaths.find((each) => situation.volumes.has(nameOfVolume(stack, each)))
     let volume: FolderVolume | undefined
+    const areSettings = !mayBeData && !situation.isPreview && mayBeWritten(sharers, own.glance)
     if (own.status && (writers.length > 0 || lacksFiles || (mounted && !isSent))) volume = own
     // A preview's volumes begin empty, so it would lack the project's files in them.
     else if (mounted && (isData || lacksFiles || !situation.isPreview)) volume = mounted
     else if (former !== undefined && ((situation.isPreview ? isData : mayBeData) || lacksFiles))
       volume = await open(former)
-    else if (isData) volume = own
+    else if (isData || (areSettings && !isSent)) volume = own
     if (volume === undefined) continue
+    if (volume === own) volume = { ...own, areSettings }
     volume.binds.push(...sharers)
     found.set(volume.path, volume)
   }

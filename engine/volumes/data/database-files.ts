@@ -4,34 +4,10 @@
  */
 import { constants } from 'node:fs'
 import { type FileHandle, lstat, open, opendir } from 'node:fs/promises'
+import { DATABASE_SIGNS, JETSTREAM } from '../../../rules/data/database-signs.ts'
 import { entryOf, fdPathOf } from '../../files/open-in-root.ts'
 
-const JETSTREAM = 'NATS JetStream'
-/** A database, and the entries that one of its folders has. SQLite is made for several writers. */
-const SIGNS: readonly (readonly [database: string, ...entries: string[]])[] = [
-  ['PostgreSQL', 'PG_VERSION', 'global'],
-  ['MariaDB', 'aria_log_control'],
-  ['MySQL', 'ibdata1'],
-  ['MySQL', 'mysql.ibd'],
-  ['MongoDB', 'WiredTiger'],
-  ['Redis', 'dump.rdb'],
-  ['Redis', 'appendonly.aof'],
-  ['Redis', 'appendonlydir'],
-  ['etcd', 'snap', 'wal'],
-  ['SQL Server', 'master.mdf'],
-  ['Elasticsearch', 'node.lock', '_state'],
-  ['ClickHouse', 'metadata', 'store', 'uuid'],
-  ['Cassandra', 'commitlog', 'saved_caches'],
-  ['CouchDB', '_dbs.couch'],
-  ['InfluxDB', 'influxd.bolt'],
-  ['Prometheus', 'chunks_head', 'wal'],
-  ['Neo4j', 'neostore'],
-  ['Kafka', 'meta.properties', 'recovery-point-offset-checkpoint'],
-  [JETSTREAM, '$G'],
-  [JETSTREAM, 'meta.inf', 'meta.sum', 'msgs'],
-  ['RocksDB', 'CURRENT', 'IDENTITY', 'LOCK'],
-]
-const SIGN_ENTRIES = new Set(SIGNS.flatMap(([, ...entries]) => entries))
+const SIGN_ENTRIES = new Set(DATABASE_SIGNS.flatMap(([, ...entries]) => entries))
 const DEPTH_MAX = 4
 const FOLDERS_MAX = 64
 const ENTRIES_MAX = 256
@@ -43,7 +19,7 @@ export async function searchDatabase(root: string): Promise<{ database: string; 
   try {
     for (const { handle, depth } of queue) {
       const { names, folders } = await readFolder(handle)
-      const sign = SIGNS.find(([, ...entries]) => entries.every((each) => names.has(each)))
+      const sign = DATABASE_SIGNS.find(([, ...entries]) => entries.every((each) => names.has(each)))
       if (sign !== undefined) return { database: sign[0], folders: queue.length }
       // Further down, this is the name of a library for PHP.
       if (depth <= 1 && folders.includes('jetstream'))

@@ -9,10 +9,15 @@ import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { CheckpointReader } from '../../../proto/gen/checkpoints.ts'
-import type { LookAtCopy, UploadToVolume } from '../../../proto/gen/container-streams.ts'
+import type {
+  LookAtCopy,
+  MergeIntoVolume,
+  UploadToVolume,
+} from '../../../proto/gen/container-streams.ts'
 import type { VolumeSupport } from '../../../proto/gen/objects.ts'
 import type { VolumeWish } from '../../../proto/gen/volume-streams.ts'
 import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import type { MergeReply } from '../../../rules/api/volume-merges.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { hasCapability } from '../../runtime/sandbox.ts'
 import type {
@@ -53,6 +58,7 @@ import { Inventory } from './inventory.ts'
 import { LiveCopies, refuseWriters } from './live-copies.ts'
 import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
+import { Merges } from './merges.ts'
 import { MirrorCopies } from './mirror-copies.ts'
 import { shrinkCopies } from './old-copies.ts'
 import { exists, readReserve } from './pools.ts'
@@ -108,6 +114,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #receiver: Receiver
   readonly #backupJobs: BackupJobs
   readonly #imports: Imports
+  readonly #merges: Merges
   readonly #images: WantedImages
   readonly #inventory: Inventory
   readonly #databases: Databases
@@ -173,6 +180,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#receiver = new Receiver({ ...options, copies })
     this.#backupJobs = new BackupJobs({ ...options, copies, live })
     this.#imports = new Imports({ ...options, copies })
+    this.#merges = new Merges({ ...options, live })
     this.#images = new WantedImages(options)
   }
 
@@ -191,6 +199,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   upload(wanted: UploadToVolume, archive: AsyncIterable<Uint8Array>): Promise<void> {
     return this.#imports.upload(wanted, archive)
+  }
+
+  merge(wanted: MergeIntoVolume, archive: AsyncIterable<Uint8Array>): Promise<MergeReply> {
+    checkNames(wanted.name, [])
+    return this.#merges.merge(wanted, archive)
   }
 
   describe(): Promise<VolumeSupport> {
