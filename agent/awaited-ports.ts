@@ -2,9 +2,11 @@
  * Decides on which ports a task without a health check must listen: on those of its routes, or else
  * where the task before it did. `settling.ts` waits for them.
  */
+
 import type { Task } from '../proto/gen/objects.ts'
 import { listDeclaredPorts, listRoutePorts } from '../rules/routes/declared-ports.ts'
 import { isRouted } from '../rules/routes/service-routes.ts'
+import { sharesNetwork } from '../rules/stack/shared-network.ts'
 
 /** The kernel chooses from here on for a program that asks for any port. */
 const EPHEMERAL_MIN = 32_768
@@ -22,6 +24,8 @@ export type AwaitedPorts = {
 
 /** Returns undefined if the task need not listen, as a worker. The task must have started. */
 export function findAwaitedPorts(task: Task): AwaitedPorts | undefined {
+  // The borrowers open the ports, and they wait for this task.
+  if (sharesNetwork(task.spec)) return undefined
   const routed = listRoutePorts(task)
   const declared = listDeclaredPorts(task)
   const former = listFormerPorts(task, declared)

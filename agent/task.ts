@@ -43,6 +43,7 @@ import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { type CodedError, keepReasons, newError, toCodedError } from '../rules/reasons/codes.ts'
 import { UNHEALTHY } from '../rules/reasons/quoted-output.ts'
 import { SERVES_MS } from '../rules/routes/declared-ports.ts'
+import { findLender } from '../rules/stack/shared-network.ts'
 
 export type TaskRecord = {
   /** The latest version of the task received from the managers. */
@@ -117,6 +118,8 @@ export type Operation = {
   readonly contents?: Contents
   /** The volumes that must be in place before a container is prepared or started. */
   readonly homes?: readonly VolumeHome[]
+  /** The task whose network a starting container uses. */
+  readonly lenderId?: string
 }
 
 export type OperationResult =
@@ -245,13 +248,14 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
  * Whether the agent can ignore this task until an event affects it. That is the case if the task is
  * running, should keep running, and needs no timer. A task needs a timer if it has a health check
  * or a disconnect timeout. That timeout stops the task if the managers are unreachable for too
- * long.
+ * long. A task that uses the network of another one must notice its end.
  */
 export function isSteady(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
   const isBusy = operation !== undefined || ending !== undefined || watch !== undefined
   const isMeantToRun = !isForgotten && isWanted(task.desiredState) && getStopAfterMs(task) === 0
-  return status.state === 'running' && isMeantToRun && !isBusy
+  const isBorrower = findLender(task.spec) !== undefined
+  return status.state === 'running' && isMeantToRun && !isBusy && !isBorrower
 }
 
 /** Whether the task should run but its container has not been started yet. */

@@ -10,6 +10,7 @@
  *
  * The state machine of a single task is in `task.ts`.
  */
+
 import {
   beginProbe,
   cancelProbe,
@@ -36,7 +37,9 @@ import {
   type TaskStatus,
 } from '../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
+import { findLender } from '../rules/stack/shared-network.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
+import { isReadyToLend, listLenders, withoutLender } from './borrowers.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
 import { Observations } from './observations.ts'
@@ -136,6 +139,8 @@ type Entry = {
   reported: TaskStatus | undefined
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
+  /** The task whose network this one has joined. */
+  lenderId?: string | undefined
   /** The wait before the task counts as running, once it has begun. */
   settling?: Settling
   /**
@@ -472,6 +477,7 @@ export class Worker {
       else if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
       else if (this.#endingWithHost?.has(entry)) this.#fence(entry, effects, now)
       else if (this.#mayStartOrStop) {
+        this.#followLender(entry)
         this.#proceed(entry, effects, now)
         this.#probe(entry, effects, now)
       }
@@ -568,7 +574,7 @@ export class Worker {
       if (step === undefined) return
       switch (step.kind) {
         case 'become':
-          if (isAboutToStart(entry.record, step.record) && !this.#mayWrite(entry)) return
+          if (isAboutToStart(entry.record, step.record) && !this.#mayStart(entry)) return
           this.#update(entry, step.record)
           break
         case 'settle': {
@@ -665,6 +671,28 @@ export class Worker {
     }
   }
 
+  #mayStart(entry: Entry): boolean {
+    return this.#mayWrite(entry) && this.#chooseLender(entry)
+  }
+
+  /** Returns false if the task needs the network of another one, which is not ready. */
+  #chooseLender(entry: Entry): boolean {
+    const { task } = entry.record
+    if (findLender(task.spec) === undefined) return true
+    entry.lenderId = listLenders(task, this.listRecords()).findLast(isReadyToLend)?.task.id
+    return entry.lenderId !== undefined
+  }
+
+  /** Ends a task whose network is gone. No lender is replaced while the daemon is down. */
+  #followLender(entry: Entry): void {
+    const { task, container, ending, operation, isForgotten } = entry.record
+    const isLeft = ending !== undefined || isForgotten || !isWanted(task.desiredState)
+    if (container !== 'running' || operation || isLeft || !findLender(task.spec)) return
+    const ids = listLenders(task, this.listRecords()).map((each) => each.task.id)
+    entry.lenderId ??= ids[0]
+    if (!ids.includes(entry.lenderId ?? '')) this.#update(entry, withoutLender(entry.record))
+  }
+
   #mayOperate(entry: Entry, operation: OperationKind, nowMs: number): boolean {
     // Tasks are stopped and removed even if the disk is full, because that may free space.
     const isClearing = operation === 'stop' || (operation === 'remove' && hasRun(entry.record))
@@ -673,6 +701,7 @@ export class Worker {
     if (entry.record.failures > 0 && nowMs < entry.retryMs) return false
     if (entry.record.failures === 0 && mustDrain(entry.record) && !this.#hasDrained(entry, nowMs))
       return false
+    if (operation === 'start' && !this.#chooseLender(entry)) return false
     const usesVolumes = operation === 'prepare' || operation === 'start'
     if (usesVolumes && this.#endingWithHost !== undefined) return false
     if (usesVolumes && this.#volumes.findHomes(entry.record.task) === undefined) return false
@@ -728,7 +757,8 @@ export class Worker {
     const contents = kind === 'start' ? this.#dependencies.find(task) : undefined
     const homes = kind === 'prepare' || kind === 'start' ? this.#volumes.findHomes(task) : undefined
     const more = { ...(contents && { contents }), ...(homes?.length && { homes }) }
-    return { kind: 'operation', id, operation: { kind, task, ...more } }
+    const lender = kind === 'start' && entry.lenderId ? { lenderId: entry.lenderId } : {}
+    return { kind: 'operation', id, operation: { kind, task, ...more, ...lender } }
   }
 
   #nextOperation(taskId: string): number {

@@ -14,7 +14,7 @@ import {
   TASK_LABEL,
   TASK_NAME_LABEL,
 } from '../../lib/docker/labels.ts'
-import { NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { isLinkless } from '../../lib/docker/network-options.ts'
 import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Health, Task } from '../../proto/gen/objects.ts'
@@ -378,7 +378,7 @@ function portToJson({ address, targetPort, publishedPort, protocol }: PortConfig
 
 function networkMode(task: Task): string {
   const target = task.spec?.networks[0]?.target ?? ''
-  return ['host', NO_NETWORK].includes(target) ? target : 'default'
+  return target === 'host' || isLinkless(target) ? target : 'default'
 }
 
 export function mountToJson(

@@ -4,7 +4,7 @@
  * this file looks up the IDs.
  */
 
-import { NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { isLinkless } from '../../lib/docker/network-options.ts'
 import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { unlessEmpty } from '../../rules/stack/mapping.ts'
@@ -61,6 +61,6 @@ function parseNetwork(text: string, flag: string): NetworkFlag {
 
 /** Returns a network's ID. The networks `host` and `none` need no lookup, because their names are their IDs. */
 async function findId(client: Client, name: string): Promise<string> {
-  if (name === 'host' || name === NO_NETWORK) return name
+  if (name === 'host' || isLinkless(name)) return name
   return textAt(await client.get(`/networks/${encodeURIComponent(name)}`), 'Id')
 }

@@ -3,8 +3,9 @@
 import { ignoreNotFound, SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
 import { type Container, emptyContainer } from '../../proto/gen/containerd/containers.ts'
+import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'
-import { decodeSpec, type OciSpec } from './spec/oci.ts'
+import { decodeSpec, encodeSpec, type OciSpec } from './spec/oci.ts'
 
 /**
  * Returns all records that match one of the filters, or all records if there are no filters.
@@ -45,6 +46,17 @@ export async function setLabels(
   const container = { ...emptyContainer, id, labels }
   const updateMask = { paths: [...labels.keys()].map((key) => `labels.${key}`) }
   await client.containers.update({ container, updateMask }, inNamespace())
+}
+
+export async function changeSpec(
+  client: ContainerdClient,
+  id: string,
+  change: (spec: OciSpec) => OciSpec,
+): Promise<void> {
+  const record = await getRecord(client, id)
+  const spec = { ...(record.spec ?? emptyAny), value: encodeSpec(change(specOf(record))) }
+  const container = { ...emptyContainer, id, spec }
+  await client.containers.update({ container, updateMask: { paths: ['spec'] } }, inNamespace())
 }
 
 /** Returns the container's runtime spec. Throws SwarmError `data-loss` if it is damaged. */

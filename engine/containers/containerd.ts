@@ -8,7 +8,7 @@ import { mkdir, rm } from 'node:fs/promises'
 import { constants, hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
 import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
@@ -89,6 +89,7 @@ import { Cgroups } from './host/cgroup.ts'
 import { type Machine, readMachine } from './host/machine.ts'
 import type { Priority } from './host/priority.ts'
 import { isAlive, Lifecycle, notRunning } from './lifecycle.ts'
+import { joinNetwork } from './namespaces.ts'
 import { observeContainer } from './observe.ts'
 import { Preparation } from './preparation.ts'
 import { Probes } from './probes.ts'
@@ -183,6 +184,7 @@ export class ContainerdRuntime implements Runtime {
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
   readonly #freezer: Freezer
+  readonly #joinNetwork: (id: string, otherId: string) => Promise<void>
   readonly #diskGuard: DiskGuard
 
   /**
@@ -372,6 +374,7 @@ export class ContainerdRuntime implements Runtime {
     this.#lifecycle = lifecycle
     const { apiSocket } = options
     const templateHost = { hostname: hostname(), platform: machine.platform, apiSocket }
+    this.#joinNetwork = (id, otherId) => joinNetwork({ client, lifecycle }, id, otherId)
     this.#preparation = new Preparation({
       client,
       host,
@@ -416,9 +419,9 @@ export class ContainerdRuntime implements Runtime {
       taskDirectory,
       specHost: machine.specHost,
       preparation: this.#preparation,
-      // Start containers through `this.start`, which first reloads the AppArmor profile if it has
+      // Start containers through `#start`, which first reloads the AppArmor profile if it has
       // been unloaded.
-      processes: { start: (...args) => this.start(...args) },
+      processes: { start: (...args) => this.#start(...args) },
     })
     const processes = new ExecProcesses(client, cgroups)
     this.#probes = new Probes({ processes, host, lifecycle, taskDirectory })
@@ -550,7 +553,16 @@ export class ContainerdRuntime implements Runtime {
     })
   }
 
-  async start(task: Task, contents?: Contents, lastPorts?: readonly number[]): Promise<Started> {
+  async start(task: Task, contents?: Contents, lenderId?: string): Promise<Started> {
+    if (lenderId !== undefined)
+      await this.#joinNetwork(task.id, lenderId).catch((cause: unknown) => {
+        // The lender has ended meanwhile, which is no fault of this task.
+        throw new SwarmError('unavailable', messageOf(cause), { cause, retriable: true })
+      })
+    return await this.#start(task, contents)
+  }
+
+  async #start(task: Task, contents?: Contents, lastPorts?: readonly number[]): Promise<Started> {
     const { privileged = false, apparmorDisabled = false } = task.spec?.container ?? {}
     if (!privileged && !apparmorDisabled) await this.#apparmor.ensure()
     await this.#awaitContainerd()

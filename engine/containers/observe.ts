@@ -2,9 +2,11 @@
  * Finds out from the host where a container listens. It needs nothing from the image. It connects only
  * to the ports in `look.untried`, because some programs log or count such connections.
  */
+
 import { once } from 'node:events'
 import { readlink } from 'node:fs/promises'
 import { connect, SocketAddress } from 'node:net'
+import { findLender } from '../../rules/stack/shared-network.ts'
 import type { Look, Observation } from '../runtime/observation.ts'
 import { type Listener, readListeners } from './forward/listeners.ts'
 
@@ -28,11 +30,16 @@ export async function observeContainer(
   return listPids().includes(look.pid) ? seen : undefined
 }
 
-async function readPorts({ pid, untried }: Look, from: string | undefined): Promise<Observation> {
+async function readPorts(
+  { task, pid, untried }: Look,
+  from: string | undefined,
+): Promise<Observation> {
   const [own, host] = await Promise.all(
     [pid, 'self'].map((each) => readlink(`/proc/${each}/ns/net`).catch(() => undefined)),
   )
-  if (own === undefined || own === host) return { ports: undefined, localPorts: [] }
+  // The ports of a network that is not its own say nothing about the task.
+  if (own === undefined || own === host || findLender(task.spec) !== undefined)
+    return { ports: undefined, localPorts: [] }
   const listeners = (await readListeners(pid)).toSorted((a, b) => a.port - b.port)
   const ports = new Set(
     listeners.filter(({ address }) => !LOOPBACK.test(address)).map(({ port }) => port),

@@ -8,7 +8,7 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { isLinkless } from '../../lib/docker/network-options.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { throwIfAborted } from '../../lib/io/single-flight.ts'
 import type { Log } from '../../lib/log.ts'
@@ -394,7 +394,7 @@ function newNetworkOptions(
 
 function networkMode(task: Task, { networks }: TaskSpec): NetworkOptions['mode'] {
   if (networks.some((network) => network.target === 'host')) return 'host'
-  if (networks.some((network) => network.target === NO_NETWORK)) return 'none'
+  if (networks.some((network) => isLinkless(network.target))) return 'none'
   const own = new Set(task.networks.map((network) => network.networkId))
   const missing = networks.find((network) => !own.has(network.target))
   if (missing === undefined) return 'link'

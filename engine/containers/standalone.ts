@@ -6,20 +6,17 @@
  */
 
 import { existsSync } from 'node:fs'
-import { copyFile, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import {
-  type Container as ContainerRecord,
-  emptyContainer,
-} from '../../proto/gen/containerd/containers.ts'
+import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../proto/gen/google/protobuf/any.ts'
 import type { NetworkAddress, Task } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
 import { emptyBlockLimits, type StandaloneOptions } from '../../proto/gen/standalone.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
-import { setLabels, specOf } from '../containerd/container-records.ts'
+import { changeSpec, setLabels, specOf } from '../containerd/container-records.ts'
 import {
   ADDRESS_LABEL,
   EXIT_LABEL,
@@ -28,14 +25,8 @@ import {
   STARTED_LABEL,
 } from '../containerd/labels.ts'
 import { withSourceFlags } from '../containerd/spec/mounts.ts'
-import {
-  decodeSpec,
-  encodeLimits,
-  encodeSpec,
-  type OciMount,
-  type OciSpec,
-} from '../containerd/spec/oci.ts'
-import { newLimits, SHM, type SpecHost, withoutNetworkDefaults } from '../containerd/spec/spec.ts'
+import { decodeSpec, encodeLimits, type OciMount } from '../containerd/spec/oci.ts'
+import { newLimits, SHM, type SpecHost } from '../containerd/spec/spec.ts'
 import { selectSupported } from '../containerd/spec/supported-limits.ts'
 import type { Host } from '../runtime/host.ts'
 import type {
@@ -50,6 +41,7 @@ import type { ContainerVolumes } from '../volumes/volumes.ts'
 import { inputOf } from './attachment.ts'
 import { readBlockLimits } from './host/block-limits.ts'
 import type { Lifecycle } from './lifecycle.ts'
+import { joinNamespace, joinNetwork } from './namespaces.ts'
 import type { Preparation } from './preparation.ts'
 import type { Processes } from './processes.ts'
 import type { SharedMemory } from './shared-memory.ts'
@@ -71,13 +63,6 @@ export type ContainerdStandaloneOptions = {
 }
 
 const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxResources'
-/**
- * The names of a container's network configuration files. A container that shares another
- * container's network gets copies of these files from that container.
- */
-const NETWORK_FILES = ['hosts', 'resolv.conf']
-/** The file in /proc/PID/ns for each type of namespace that containers can share. */
-const NAMESPACE_FILES = { network: 'net', pid: 'pid', ipc: 'ipc' } as const
 const NEVER_ABORTED: AbortSignal = new AbortController().signal
 
 export class ContainerdStandalone implements StandaloneRuntime {
@@ -162,9 +147,12 @@ export class ContainerdStandalone implements StandaloneRuntime {
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
     await this.#keepSourceFlags(record)
     if (options.links.length > 0) await this.#setVariables(task)
-    if (options.network === 'container') await this.#shareNetwork(task.id, options.networkContainer)
-    if (options.pidContainer !== '') await this.#join(task.id, options.pidContainer, 'pid')
-    if (options.ipcContainer !== '') await this.#join(task.id, options.ipcContainer, 'ipc')
+    if (options.network === 'container')
+      await joinNetwork(this.#options, task.id, options.networkContainer)
+    if (options.pidContainer !== '')
+      await joinNamespace(this.#options, task.id, options.pidContainer, 'pid')
+    if (options.ipcContainer !== '')
+      await joinNamespace(this.#options, task.id, options.ipcContainer, 'ipc')
     if (options.ipcContainer !== '' || options.ipcShareable) await this.#shareMemory(task, options)
     if (options.resources?.blockLimits !== undefined) await this.#limitBlockDevices(task, options)
     const { imageMountHost, processes } = this.#options
@@ -200,7 +188,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     // runc keeps a limit that an update does not name. -1 removes it.
     const { pids } = specOf(await this.#getRecord(task.id)).linux.resources
     const live = pids === undefined ? limits : { pids: { limit: -1 }, ...limits }
-    await this.#changeSpec(task.id, (spec) => {
+    await changeSpec(this.#options.client, task.id, (spec) => {
       const { devices } = spec.linux.resources
       return { ...spec, linux: { ...spec.linux, resources: { devices, ...limits } } }
     })
@@ -217,7 +205,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     id: string,
     change: (env: readonly string[]) => readonly string[],
   ): Promise<void> {
-    await this.#changeSpec(id, (spec) => {
+    await changeSpec(this.#options.client, id, (spec) => {
       const env = change(spec.process.env)
       return { ...spec, process: { ...spec.process, env } }
     })
@@ -258,7 +246,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
    * start.
    */
   async #setVariables({ id, spec }: Task): Promise<void> {
-    await this.#changeSpec(id, (known) => {
+    await changeSpec(this.#options.client, id, (known) => {
       const given = spec?.container?.env.filter((entry) => entry.includes('=')) ?? []
       const names = new Set(given.map((entry) => entry.split('=', 1)[0]))
       const others = known.process.env.filter((entry) => !names.has(entry.split('=', 1)[0]))
@@ -270,25 +258,18 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async #keepSourceFlags(record: ContainerRecord): Promise<void> {
     const stored = specOf(record).mounts
     const mounts = stored.map(withSourceFlags)
-    if (!isEqual(mounts, stored)) await this.#changeSpec(record.id, (spec) => ({ ...spec, mounts }))
+    if (!isEqual(mounts, stored))
+      await changeSpec(this.#options.client, record.id, (spec) => ({ ...spec, mounts }))
   }
 
   async #limitBlockDevices(task: Task, options: StandaloneOptions): Promise<void> {
     const { own } = selectSupported(this.#options.specHost.cgroupFeatures, task.spec, options)
     const devices = await readBlockLimits(own.blockLimits ?? emptyBlockLimits)
-    await this.#changeSpec(task.id, (spec) => {
+    await changeSpec(this.#options.client, task.id, (spec) => {
       const { resources } = spec.linux
       const blockIO = { ...resources.blockIO, ...devices }
       return { ...spec, linux: { ...spec.linux, resources: { ...resources, blockIO } } }
     })
-  }
-
-  /** Makes the container share the network of another container, which must be running. */
-  async #shareNetwork(id: string, otherId: string): Promise<void> {
-    await this.#join(id, otherId, 'network')
-    const { taskDirectory } = this.#options
-    for (const name of NETWORK_FILES)
-      await copyFile(join(taskDirectory, otherId, name), join(taskDirectory, id, name))
   }
 
   /**
@@ -304,7 +285,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
         ? await this.#options.memory.create(id, shmSizeBytes)
         : await this.#findMemory(ipcContainer)
     if (shared === undefined) return
-    await this.#changeSpec(id, (known) => ({
+    await changeSpec(this.#options.client, id, (known) => ({
       ...known,
       mounts: known.mounts.map((mount) => (mount.destination === SHM ? shared : mount)),
     }))
@@ -313,30 +294,6 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async #findMemory(id: string): Promise<OciMount | undefined> {
     const { spec = emptyAny } = await this.#getRecord(id)
     return decodeSpec(spec.value).mounts.find(({ destination }) => destination === SHM)
-  }
-
-  /** Puts the container into a namespace of another container, which must be running. */
-  async #join(id: string, otherId: string, type: keyof typeof NAMESPACE_FILES): Promise<void> {
-    const other = await this.#options.lifecycle.findProcess(otherId)
-    if (other === undefined || other.pid === 0 || other.status === 'stopped')
-      throw new SwarmError(
-        'already-exists',
-        `cannot join ${type} namespace of a non running container: ${otherId} is not running`,
-      )
-    const path = `/proc/${other.pid}/ns/${NAMESPACE_FILES[type]}`
-    await this.#changeSpec(id, (given) => {
-      const spec = type === 'network' ? withoutNetworkDefaults(given) : given
-      const others = spec.linux.namespaces.filter((each) => each.type !== type)
-      return { ...spec, linux: { ...spec.linux, namespaces: [...others, { type, path }] } }
-    })
-  }
-
-  async #changeSpec(id: string, change: (spec: OciSpec) => OciSpec): Promise<void> {
-    const { spec = emptyAny } = await this.#getRecord(id)
-    const changed = { ...spec, value: encodeSpec(change(decodeSpec(spec.value))) }
-    const container = { ...emptyContainer, id, spec: changed }
-    const updateMask = { paths: ['spec'] }
-    await this.#options.client.containers.update({ container, updateMask }, inNamespace())
   }
 
   async #getRecord(id: string): Promise<ContainerRecord> {

@@ -10,7 +10,7 @@ import { availableParallelism, constants, hostname, machine, totalmem, userInfo 
 import { join } from 'node:path'
 import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
 import { DEFAULT_PATH, DEFAULT_SHELL, STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
-import { NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { isLinkless } from '../../lib/docker/network-options.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
@@ -364,7 +364,10 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
     [spec.configs.length > 0, 'configs'],
     [spec.hosts.length > 0, 'extra hosts'],
     [spec.dns !== undefined, 'DNS settings'],
-    [task.spec?.networks[0]?.target === NO_NETWORK, 'the network "none"'],
+    [
+      isLinkless(task.spec?.networks[0]?.target ?? ''),
+      'the network "none", or that of another service',
+    ],
     [spec.groups.length > 0, 'other groups'],
     [spec.sysctls.size > 0, 'sysctls'],
     [spec.ulimits.length > 0, 'ulimits'],

@@ -127,9 +127,10 @@ export interface Runtime {
   prepare(task: Task, signal: AbortSignal, onPull?: (progress: PullProgress) => void): Promise<void>
   /**
    * Starts the prepared container with the contents of its secrets and configs
-   * (`container-files.ts`). It must be called at most once per task.
+   * (`container-files.ts`). It must be called at most once per task. `lenderId` is the task whose
+   * network it uses.
    */
-  start(task: Task, contents?: Contents): Promise<Started>
+  start(task: Task, contents?: Contents, lenderId?: string): Promise<Started>
   /**
    * Runs one health check in the running container, and resolves when all of the check's processes
    * have exited. They are killed if the check times out or `signal` is aborted. Throws a SwarmError

@@ -29,6 +29,8 @@ export const CLOSED_LABEL = 'tsswarm.closed'
 export const LEFTOVER_LABEL = 'tsswarm.leftover'
 /** Marks a volume mount that stands in for the folder in its value (docs/folders.md). */
 export const FOLDER_LABEL = 'tsswarm.folder'
+/** Marks the empty volume that keeps services on one node, because they share a network namespace. */
+export const SHARED_NETWORK_LABEL = 'tsswarm.shared-network'
 /** Changes on a container whenever a deployment merges changed files into its folder's volume. */
 export const MERGE_LABEL = 'tsswarm.folder-version'
 /** Names the folder of the task's image whose files fill an anonymous volume. */

@@ -14,3 +14,17 @@ export function isGatewayLine(line: string): boolean {
 
 /** A service on this network gets only a loopback interface. No stored network has the name. */
 export const NO_NETWORK = 'none'
+
+/** Returns the network of a service that uses the network namespace of this one. */
+export function toLenderTarget(service: string): string {
+  return `service:${service}`
+}
+
+export function findLenderName(target: string): string | undefined {
+  return /^service:(.+)$/.exec(target)?.[1]
+}
+
+/** Returns whether a task on this network gets no interface, and no address, of its own. */
+export function isLinkless(target: string): boolean {
+  return target === NO_NETWORK || findLenderName(target) !== undefined
+}

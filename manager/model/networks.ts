@@ -5,7 +5,7 @@
  */
 
 import { LEFTOVER_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
-import { MTU_OPTION, NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { isLinkless, MTU_OPTION } from '../../lib/docker/network-options.ts'
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
   Annotations,
@@ -142,12 +142,10 @@ export function isSamePort(left: PortConfig, right: PortConfig): boolean {
 
 /**
  * Returns the networks that a task with this spec is attached to, in spec order. The networks "host"
- * and "none" are omitted.
+ * and "none" are omitted, and so is that of another service.
  */
 export function listAttachments(spec: TaskSpec | undefined): readonly NetworkAttachment[] {
-  return (
-    spec?.networks.filter(({ target }) => target !== HOST_NETWORK && target !== NO_NETWORK) ?? []
-  )
+  return spec?.networks.filter(({ target }) => target !== HOST_NETWORK && !isLinkless(target)) ?? []
 }
 
 /**

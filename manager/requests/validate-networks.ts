@@ -5,7 +5,8 @@
  */
 
 import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '../../lib/cidr.ts'
-import { NO_NETWORK } from '../../lib/docker/network-options.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { findLenderName, NO_NETWORK } from '../../lib/docker/network-options.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
@@ -32,6 +33,17 @@ export function resolveNetworks(view: View, spec: ServiceSpec): ServiceSpec {
   if (task.networks.some(({ target }) => target === NO_NETWORK)) {
     if (task.networks.length > 1 || spec.endpoint?.ports[0])
       throw refusal('a service on the network "none" can have no other network, and no port')
+    return spec
+  }
+  const [lender] = task.networks.flatMap(({ target }) => findLenderName(target) ?? [])
+  if (lender !== undefined) {
+    if (task.networks.length > 1 || spec.endpoint?.ports[0])
+      throw refusal(
+        `a service that uses the network of ${lender} can have no other network, and no port: give them to that service`,
+      )
+    const stack = spec.annotations?.labels.get(STACK_LABEL)
+    if (stack === undefined || !lender.startsWith(`${stack}_`))
+      throw refusal(`only a service of the same stack can use the network of ${lender}`)
     return spec
   }
   if (task.networks.some(({ target }) => target === HOST_NETWORK)) {

@@ -16,6 +16,7 @@ import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { stripStack } from '../../rules/stack/export/names.ts'
+import { findLender } from '../../rules/stack/shared-network.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
@@ -96,6 +97,9 @@ function checkService(view: View, service: Service): void {
     throw refusal('routers cannot reach tasks on the network "host": use another network')
   if (service.spec?.task?.networks.some(({ target }) => target === NO_NETWORK))
     throw refusal('routers cannot reach tasks on the network "none": use another network')
+  const lender = findLender(service.spec?.task)
+  if (lender !== undefined)
+    throw refusal(`the service uses the network of ${lender}: give the route to that service`)
   if (findIngress(view) === undefined)
     throw refusal(
       'routes need an ingress network: create one with "tsswarm network create --ingress ingress"',

@@ -450,7 +450,7 @@ export class AgentShell implements LoopPart {
   }
 
   async #run(
-    { kind, task, contents, homes = [] }: Operation,
+    { kind, task, contents, homes = [], lenderId }: Operation,
     options: {
       readonly signal: AbortSignal
       readonly onPull: (progress: PullProgress) => void
@@ -463,7 +463,7 @@ export class AgentShell implements LoopPart {
         await runtime.prepare(task, options.signal, options.onPull)
         return { kind: 'done' }
       case 'start':
-        return { kind: 'started', started: await runtime.start(task, contents) }
+        return { kind: 'started', started: await runtime.start(task, contents, lenderId) }
       case 'stop':
         await runtime.stop(task)
         return { kind: 'done' }

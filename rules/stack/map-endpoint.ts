@@ -2,7 +2,11 @@
 
 import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
-import { INTERFACE_NAME_OPTION, NO_NETWORK } from '../../lib/docker/network-options.ts'
+import {
+  findLenderName,
+  INTERFACE_NAME_OPTION,
+  NO_NETWORK,
+} from '../../lib/docker/network-options.ts'
 import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import {
   at,
@@ -31,7 +35,9 @@ export const mapNetworkMode: Rule = (value, context) => {
   // `network_mode: bridge` adds nothing to the spec. Even a task with no networks can make outbound
   // connections, like a container on Docker's bridge.
   if (value === 'bridge') return []
-  const reason = `"${value}" is not supported: use host or none, or put the services on a network`
+  // `map-shared-network.ts` adds this network.
+  if (findLenderName(String(value)) !== undefined) return []
+  const reason = `"${value}" is not supported: use host, none or service:NAME, or put the services on a network`
   throw refuse(context, ['network_mode'], reason)
 }
 

@@ -5,6 +5,7 @@
  * A new version of the service starts only after all of its hooks have completed. If a hook fails,
  * the old version therefore keeps running.
  */
+
 import { formatServiceName } from '../../lib/docker/names.ts'
 import {
   at,
@@ -17,6 +18,7 @@ import {
 } from '../../lib/json/json.ts'
 import { extensionPath, extensionsOf } from '../docker/extensions.ts'
 import { mapService } from './map-service.ts'
+import { withSharedNetwork } from './map-shared-network.ts'
 import { withVolumes } from './map-volumes.ts'
 import type { ServiceContext } from './mapping.ts'
 
@@ -46,12 +48,15 @@ const SHARED: readonly string[] = [
 export function mapWithHooks(context: ServiceContext): readonly Json[] {
   const { name, service, stack } = context
   const { budget } = context.project
-  const spec = withVolumes(budget.spendJson(mapService(context)), context)
+  const spec = withVolumes(
+    budget.spendJson(withSharedNetwork(mapService(context), context)),
+    context,
+  )
   const hooks = listAt(service, 'pre_start')
   const names = hooks.map((_hook, index) => `${name}-pre-start-${index + 1}`)
   const jobs = hooks.map((hook, index) => {
     const job = { ...context, name: names[index] ?? '', service: toService(service, hook) }
-    const own = withVolumes(budget.spendJson(mapService(job)), context)
+    const own = withVolumes(budget.spendJson(withSharedNetwork(mapService(job), job)), context)
     return withDependency(own, stack, names[index - 1])
   })
   return [...jobs, withDependency(spec, stack, names.at(-1))]

@@ -7,7 +7,12 @@
 import { findReference } from '../../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { STACK_NAME } from '../../../lib/docker/names.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import {
+  findLenderName,
+  isLinkless,
+  NO_NETWORK,
+  toLenderTarget,
+} from '../../../lib/docker/network-options.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
@@ -15,6 +20,7 @@ import { findConfinedStack } from '../../../rules/builds/confined-images.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
 import { REACHABLE } from '../../../rules/swarm-ports.ts'
 import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
+import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { owns } from '../claims/owner.ts'
 import { CLAIMS } from '../claims/table.ts'
@@ -198,11 +204,23 @@ export function listNetworkGrants(spec: NetworkSpec | undefined): readonly strin
 function listAttachmentGrants(view: View, caller: ApiCaller, target: string): readonly string[] {
   if (target === HOST_NETWORK) return ['host-network']
   if (target === NO_NETWORK) return []
+  const lender = findLenderName(target)
+  if (lender !== undefined) return listLenderGrants(view, caller, lender)
   const { spec } = view.networks.get(target) ?? {}
   const byName = `network=${spec?.annotations?.name ?? target}`
   if (hasGrant(caller, byName)) return []
   const isOwn = isInScope(caller, spec?.annotations?.labels) && listNetworkGrants(spec).length === 0
   return isOwn ? [] : [byName]
+}
+
+/** A borrower reaches all networks of its lender. A lender that is missing is checked when it comes. */
+function listLenderGrants(view: View, caller: ApiCaller, name: string): readonly string[] {
+  return [...view.services.by('name', nameKey(name))].flatMap(({ spec }) => [
+    ...(isInScope(caller, spec?.annotations?.labels) ? [] : [`network=${toLenderTarget(name)}`]),
+    ...(spec?.task?.networks ?? []).flatMap(({ target }) =>
+      isLinkless(target) ? [] : listAttachmentGrants(view, caller, target),
+    ),
+  ])
 }
 
 /**

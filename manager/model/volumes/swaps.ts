@@ -2,6 +2,7 @@
  * Finds the volumes whose data a change of services would take from them, as a mistyped name or a
  * rollback does (docs/stack-data.md). `manager/loss-gate.ts` refuses those that nobody has accepted.
  */
+
 import { findReference } from '../../../lib/docker/image-reference.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
@@ -11,6 +12,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { nameOf, nameOfSpec } from '../../../proto/object-name.ts'
 import type { Loss } from '../../../rules/data/accepted-losses.ts'
 import { cleanMountPath } from '../../../rules/data/image-volumes.ts'
+import { isNetworkTie } from '../../../rules/stack/shared-network.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import { type Change, changedId } from '../../store/change.ts'
 import { viewAfter } from '../../store/draft.ts'
@@ -354,6 +356,7 @@ function listUses(services: readonly Service[]): readonly Use[] {
     listServiceMounts(service).flatMap((mount) =>
       mountsOf(service.spec)
         .filter(({ type, source }) => type === 'volume' && source === mount.source)
+        .filter((each) => !isNetworkTie(each))
         .map(({ target, volumeSubpath: part }) => ({
           ...mount,
           service,

@@ -10,7 +10,7 @@ import {
   Refusals,
   runOrRefuse,
 } from '../../../lib/compose/faults/refusal-list.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import { isLinkless } from '../../../lib/docker/network-options.ts'
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import { emptyService, type Service } from '../../../proto/gen/objects.ts'
@@ -129,7 +129,7 @@ export class DeploymentFaults {
       this.#refusedIds.add(id)
     }
     const resolve = (each: NetworkAttachment): NetworkAttachment | undefined =>
-      [HOST_NETWORK, NO_NETWORK].includes(each.target)
+      each.target === HOST_NETWORK || isLinkless(each.target)
         ? each
         : own.attempt(() => resolveAttachment(view, each))
     const networks = (spec.task?.networks ?? []).flatMap((each) => resolve(each) ?? [])

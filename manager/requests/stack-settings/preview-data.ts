@@ -5,7 +5,7 @@
 
 import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { SEALED_LABEL } from '../../../lib/docker/labels.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import { isLinkless } from '../../../lib/docker/network-options.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
@@ -201,7 +201,7 @@ function checkConfined(view: View, stack: string | undefined, { spec }: Service)
   const data = findPreviewData(view, stack)
   if (stack === undefined || data === undefined) return
   if (data.state === 'failed') throw newUnready(stack, data)
-  if (data.allowsOutbound || spec?.task?.networks[0]?.target === NO_NETWORK) return
+  if (data.allowsOutbound || isLinkless(spec?.task?.networks[0]?.target ?? '')) return
   const networks = (spec?.task?.networks ?? []).map(({ target }) => ({
     target,
     network: view.networks.get(target),

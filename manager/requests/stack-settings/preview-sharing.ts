@@ -4,7 +4,7 @@
  */
 
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import { isLinkless } from '../../../lib/docker/network-options.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/random.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
@@ -65,7 +65,7 @@ function listShared(view: View, stack: string, spec: ServiceSpec | undefined): r
   })
   const networks = (spec?.task?.networks ?? []).flatMap(({ target }) => {
     const { name = target, labels } = view.networks.get(target)?.spec?.annotations ?? {}
-    return target === NO_NETWORK || labels?.get(STACK_LABEL) === stack ? [] : `network ${name}`
+    return isLinkless(target) || labels?.get(STACK_LABEL) === stack ? [] : `network ${name}`
   })
   const secrets = listReferences(spec, 'secret').flatMap(({ id, name }) =>
     view.secrets.get(id)?.spec?.annotations?.labels.get(STACK_LABEL) === stack

@@ -5,7 +5,7 @@
 
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { PROJECT_NAME } from '../../../lib/docker/names.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import { isLinkless } from '../../../lib/docker/network-options.ts'
 import {
   at,
   compact,
@@ -79,7 +79,7 @@ function toModel(
     )
   const networks = services
     .flatMap((spec) => listAt(spec, 'TaskTemplate', 'Networks').map((at) => textAt(at, 'Target')))
-    .filter((name) => name !== 'host' && name !== NO_NETWORK)
+    .filter((name) => name !== 'host' && !isLinkless(name))
   const sources = services.flatMap((spec) =>
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )

@@ -4,8 +4,8 @@
  * plan` on the exported file.
  */
 
-import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { NO_NETWORK } from '../../../lib/docker/network-options.ts'
+import { SHARED_NETWORK_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { findLenderName, NO_NETWORK, toLenderTarget } from '../../../lib/docker/network-options.ts'
 import { isRememberedLabel } from '../../../lib/docker/route-labels.ts'
 import { CONTAINER, PLACEMENT, RESOURCES } from '../../../lib/docker/spec-paths.ts'
 import { isEqual } from '../../../lib/equal.ts'
@@ -88,7 +88,13 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
     storage_opt: own.StorageOpt,
     pid: own.PidMode,
     ipc: own.IpcMode,
-    ...exportMounts(listAt(container, 'Mounts'), names, volumes),
+    ...exportMounts(
+      listAt(container, 'Mounts').filter(
+        (mount) => at(mount, 'VolumeOptions', 'Labels', SHARED_NETWORK_LABEL) === undefined,
+      ),
+      names,
+      volumes,
+    ),
     secrets: unlessEmpty(exportFiles(spec, 'Secret', names)),
     configs: unlessEmpty(exportFiles(spec, 'Config', names)),
     ...exportNetworks(listAt(spec, 'TaskTemplate', 'Networks'), names),
@@ -185,6 +191,8 @@ function exportNetworks(attachments: readonly Json[], names: Names): JsonObject 
   if (attachments.length === 0) return { network_mode: 'bridge' }
   const first = textAt(attachments[0], 'Target')
   if (first === 'host' || first === NO_NETWORK) return { network_mode: first }
+  const lender = findLenderName(first)
+  if (lender) return { network_mode: toLenderTarget(stripStack(lender, names.stack)) }
   const networks = attachments.map((attachment) => {
     const aliases = textsAt(attachment, 'Aliases').filter((alias) => alias !== names.service)
     const addresses = extensionsOf<'attachment'>(attachment).Addresses ?? []
