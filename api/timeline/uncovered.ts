@@ -1,4 +1,5 @@
 /** Names the data of a stack that going back neither saves nor returns. */
+
 import { cleanPath } from '../../lib/compose/host-path.ts'
 import { isGlobal, isJob } from '../../manager/model/mode.ts'
 import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
@@ -8,6 +9,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { nameOf, nameOfSpec } from '../../proto/object-name.ts'
+import { listMerged } from '../../rules/data/folder-merge.ts'
 import { mayExpandTo } from '../../rules/volume-mounts.ts'
 import type { Subject } from './subject.ts'
 
@@ -42,7 +44,13 @@ export function listUncovered(
       (each) => `the state of the global service ${nameOf(each)}, which is not stopped meanwhile`,
     )
   const paths = services.flatMap((service) => describeImageVolumes(view, service))
-  return [...new Set([...mounts, ...paths, ...running])]
+  // A deployment merges its files before its checkpoint is made.
+  const next = listRevisions(view, name).findLast(({ revision }) => revision > number)
+  const merged = listMerged(former?.services ?? [], next?.services ?? []).map(
+    (service) =>
+      `the files that revision ${next?.revision} has merged into the folders of ${service}`,
+  )
+  return [...new Set([...mounts, ...paths, ...running, ...merged])]
 }
 
 function listMounts(spec: ServiceSpec | undefined): readonly Mount[] {

@@ -190,7 +190,12 @@ const rollbackCommand: CommandSpec = {
           ? await client.ask('GET /stacks/:name/history', { name: input.name }).catch(() => [])
           : []
       const at = history.findIndex(({ RollbackTarget }) => RollbackTarget)
+      const { listDeployed } = await import('../stack/deployed-specs.ts')
+      const { undoRolledBack } = await import('../stack/folders/merge-label.ts')
+      const before = await listDeployed(client, input.name).catch(() => [])
       const reply = await client.ask('POST /stacks/:name/rollback', input)
+      if (before.length > 0)
+        await undoRolledBack(given, before, await listDeployed(client, input.name))
       const skipped = history
         .slice(1, Math.max(0, at))
         .map((each) => `${each.Revision} (${each.Result})`)

@@ -258,7 +258,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
     }
     try {
       for (const merge of isPlan ? [] : merges) {
-        merged.push(merge)
+        if (merge.reply.Changed.length > 0) merged.push(merge)
         await mergeFolder(given, merge)
       }
       return await request.send(isPlan).catch(locate)

@@ -3,9 +3,13 @@
  * merge of the user's file, the volume's file, and the sum of the file that was sent last. Those sums
  * are in the volume, so they stay with its data through moves, failovers and restores.
  */
+
 import { sha256 } from '../../lib/crypto.ts'
+import { MERGE_LABEL } from '../../lib/docker/labels.ts'
 import { parseJson, textsAt } from '../../lib/json/json.ts'
 import { INNER_PATH } from '../../lib/linux-paths.ts'
+import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { nameOfSpec } from '../../proto/object-name.ts'
 
 export const SUMS_FILE = '.tsswarm-upload'
 export const MERGE_ENTRIES_MAX = 200_000
@@ -75,4 +79,16 @@ export function judgeFile(
   if (isUntouched) return 'write'
   if (found === offered) return 'record'
   return overwrites ? 'write' : 'conflict'
+}
+
+/** Returns the names of the services that got merged files between two versions of a stack. */
+export function listMerged(
+  before: readonly ServiceSpec[],
+  after: readonly ServiceSpec[],
+): readonly string[] {
+  const labelOf = (spec: ServiceSpec) => spec.task?.container?.labels.get(MERGE_LABEL)
+  const former = new Map(before.map((spec) => [nameOfSpec(spec), labelOf(spec)]))
+  return after
+    .filter((spec) => labelOf(spec) !== undefined && labelOf(spec) !== former.get(nameOfSpec(spec)))
+    .map(nameOfSpec)
 }

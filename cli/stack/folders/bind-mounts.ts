@@ -37,7 +37,7 @@ import {
 } from './binds.ts'
 import { hasDataFile, hasTemplates, isNamedLikeFile } from './data-source.ts'
 import { type LargeSource, toImageMounts } from './folder-images.ts'
-import { type FolderMerge, withMergeLabel } from './folder-merges.ts'
+import type { FolderMerge } from './folder-merges.ts'
 import { type FolderUpload, type Planning, planUpload } from './folder-uploads.ts'
 import {
   type FolderVolume,
@@ -47,6 +47,7 @@ import {
   nameOfVolume,
   toVolumeMount,
 } from './folder-volumes.ts'
+import { withMergeLabel } from './merge-label.ts'
 import { readSource, type Source } from './read-source.ts'
 import { type SentFile, toFolderMounts, toSentFiles } from './send-source.ts'
 

@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { afterEach, expect, test, vi } from 'vitest'
+import { listUncovered } from '../../../api/timeline/uncovered.ts'
 import { MERGE_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { SUMS_FILE } from '../../../rules/data/folder-merge.ts'
@@ -251,4 +252,23 @@ test('a folder of settings is writable, and its deleted files go, unless the ser
   expect((await run('deploy')).err).toContain('changed too: c.conf.')
 
   expect(list()).toEqual(['a.conf', 'c.conf', 'made.conf'])
+})
+
+test('a rollback takes the last merge back, and says so if it cannot', async () => {
+  await start()
+  const rollBack = (revision: number) =>
+    swarm.cli.run('stack', 'rollback', '--detach', '--revision', String(revision), 'shop')
+  for (const text of ['a2', 'a3']) {
+    swarm.write({ 'data/a.php': text })
+    await run('deploy')
+  }
+  const { volumes } = swarm.view()
+  const subject = { kind: 'stack', name: 'shop', volumes: [...volumes.list()] } as const
+  expect(listUncovered(swarm.view(), subject, 2)).toEqual([
+    'the files that revision 3 has merged into the folders of shop_web',
+  ])
+
+  expect([(await rollBack(2)).code, ...read('a.php')]).toEqual([0, 'a2'])
+  expect((await rollBack(1)).err).toContain('may be left in volume shop_dir.data')
+  expect((await rollBack(3)).err).toContain('shop_web keep their present files')
 })

@@ -5,12 +5,10 @@
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { basename, posix } from 'node:path'
-import { MERGE_LABEL } from '../../../lib/docker/labels.ts'
-import { CONTAINER } from '../../../lib/docker/spec-paths.ts'
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import type { FolderEntry, FolderListing } from '../../../lib/io/folder-listing.ts'
 import { joinPieces, type TarWriter, writeTar } from '../../../lib/io/tar.ts'
-import { at, type Json, setAt, textAt } from '../../../lib/json/json.ts'
+import { textAt } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { Input } from '../../../rules/api/operations.ts'
 import type { MergeOffer, MergeReply } from '../../../rules/api/volume-merges.ts'
@@ -27,7 +25,6 @@ import {
   type Upload,
   withAccess,
 } from '../../volume/upload.ts'
-import { findDeployedSpec } from './binds.ts'
 import { listProgramFiles } from './data-source.ts'
 import type { FolderVolume } from './folder-volumes.ts'
 
@@ -43,7 +40,6 @@ export type FolderMerge = Upload & {
 type Step = Input<'POST /volumes/:name/merge'>['step']
 
 const NAMES_MAX = 10
-const LABEL: readonly string[] = [...CONTAINER, 'Labels', MERGE_LABEL]
 
 /** Compares a folder with its volume. Returns undefined if a program has written all of its files. */
 export async function compareWithVolume(
@@ -110,17 +106,6 @@ export function formatPaths(paths: readonly string[]): string {
   return paths.slice(0, NAMES_MAX).map(escapeLine).join(', ') + more
 }
 
-/** Gives a service a new label if it gets changed files, so that it restarts and is verified. */
-export function withMergeLabel(
-  spec: Json,
-  merges: readonly FolderMerge[],
-  deployed: readonly Json[],
-): Json {
-  const merge = merges.find(({ services }) => services.includes(textAt(spec, 'Name')))
-  const label = merge?.id ?? at(findDeployedSpec({ spec }, deployed), ...LABEL)
-  return label === undefined ? spec : setAt(spec, LABEL, label)
-}
-
 export async function mergeFolder(given: CommandContext, merge: FolderMerge): Promise<void> {
   const { name, shown, offer, reply } = merge
   const changed = new Set(reply.Changed)
@@ -150,9 +135,9 @@ export async function mergeFolder(given: CommandContext, merge: FolderMerge): Pr
 /** Puts the former files back. It never throws, so the deployment's failure stays the error. */
 export async function undoMerges(
   { client, world }: CommandContext,
-  merges: readonly FolderMerge[],
+  merges: readonly Pick<FolderMerge, 'name' | 'id' | 'shown'>[],
 ): Promise<void> {
-  for (const merge of merges.filter(({ reply }) => reply.Changed.length > 0)) {
+  for (const merge of merges) {
     const { name, shown } = merge
     const stay = (why: string): string =>
       `warning: changed files of ${shown} may be left in volume ${name} (${why}): deploy the former ones`

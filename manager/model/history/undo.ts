@@ -4,6 +4,7 @@ import { isEqual } from '../../../lib/equal.ts'
 import type { Service, Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../../proto/object-name.ts'
+import { listMerged } from '../../../rules/data/folder-merge.ts'
 import { newMessage } from '../../../rules/reasons/codes.ts'
 import { listWrittenMounts } from '../../../rules/volume-mounts.ts'
 import { viewAfter } from '../../store/draft.ts'
@@ -75,6 +76,13 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
       ([{ spec }, { text }]) => `service ${nameOfSpec(spec)} keeps its version, or else ${text}`,
     ),
     ...jobs.map(({ spec }) => `job ${nameOfSpec(spec)} has run, and its changes to the data stay`),
+    ...listMerged(
+      specs,
+      services.flatMap(({ spec }) => spec ?? []),
+    ).map(
+      (service) =>
+        `the files that were merged into the folders of ${service} stay, unless the deploying command takes them back`,
+    ),
     ...kept.map(
       ({ spec }) =>
         `service ${nameOfSpec(spec)} keeps its new version, which may have converted the database's files`,
