@@ -177,7 +177,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const isPreview = isPreviewOf(flags, stored)
   if (isPreview) requireValues(project, stack)
   const files = await withLaterFaults(given, whole, () =>
-    withProjectFiles(mapped, context, { client, isPreview, dataFrom: expiry.DataFrom }),
+    withProjectFiles(mapped, context, { client, isPreview, isPlan, dataFrom: expiry.DataFrom }),
   )
   const { objects, uploads, merges } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)

@@ -120,7 +120,9 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
   const isPreview = isPreviewOf(flags, stored)
   const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
   await buildImages(given, builds, { ...options, isPreview }).catch(keep)
-  const sent = await withProjectFiles(rest.objects, context, { client, isPreview }).catch(keep)
+  const sent = await withProjectFiles(rest.objects, context, { client, isPreview, isPlan }).catch(
+    keep,
+  )
   const services = sent?.objects.Services ?? rest.objects.Services.map(withoutBinds)
   const body = compact({
     ...(sent?.objects ?? rest.objects),

@@ -5,9 +5,9 @@ import type { TarEntry, TarWriter } from '../../lib/io/tar.ts'
 import { namesOf } from '../../lib/linux-paths.ts'
 import { FOLDER, SUMS_FILE } from '../../rules/data/folder-merge.ts'
 
-/** A download of the volume brings its sums along, and git's own files change with each commit. */
+/** A download of the volume brings its sums along, and the files of git and the Finder change by themselves. */
 export function isMerged(name: string): boolean {
-  return name !== SUMS_FILE && !name.split('/').includes('.git')
+  return name !== SUMS_FILE && !/(?:^|\/)\.(?:git|DS_Store)(?:\/|$)/.test(name)
 }
 
 export function stampOf(stats: BigIntStats): string {

@@ -95,7 +95,7 @@ export async function compareOffer(
   for (const entry of [...offer.Entries, ...deleted]) {
     const { Path: path, Stamp: stamp } = entry
     const key = keyOfPath(path)
-    const sent = known?.get(key)
+    const sent = entry.Replaces ? { sum: entry.Replaces, stamp: '' } : known?.get(key)
     const offered = findOfferedSum(entry, sent)
     const record = (sum: string) =>
       sums.set(key, { sum, stamp, path: offer.AreSettings ? path : undefined })
@@ -130,7 +130,9 @@ export async function compareOffer(
 export function packUndo(root: string, { writes }: Comparison): AsyncIterable<Uint8Array> {
   const Entries = [...writes.values()].map(({ entry, sent, found }): MergeEntry => {
     const isAsSent = splitSum(sent?.sum ?? '').contents === found.sum
-    return { ...entry, Sum: sent && isAsSent ? sent.sum : found.sum, Stamp: 'undone' }
+    // A merge that breaks off has not stored its sums.
+    const Replaces = entry.Sum
+    return { ...entry, Sum: sent && isAsSent ? sent.sum : found.sum, Replaces, Stamp: 'undone' }
   })
   const AreSettings = [...writes.values()].some(({ sent }) => sent?.path !== undefined)
   const list = Buffer.from(JSON.stringify({ Entries, AreSettings }))

@@ -14,6 +14,7 @@ const MergeEntry = object(
   },
   {
     Sum: word,
+    Replaces: about(word, 'the sum that counts as sent, whatever the volume has stored'),
     IsHeld: about(flag, 'the file is compared with the one that was sent, but never written'),
     IsInPlace: about(flag, 'a container mounts the file itself, and would not see a new one'),
   },

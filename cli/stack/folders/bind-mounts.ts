@@ -80,7 +80,7 @@ const EMPTY_FOLDER: Source = { isFolder: true, files: [], emptyFolders: [] }
 export async function withProjectFiles(
   objects: StackObjects,
   context: StackContext,
-  { client, isPreview, dataFrom }: Omit<Planning, 'warn'>,
+  { client, isPreview, isPlan, dataFrom }: Omit<Planning, 'warn'>,
 ): Promise<ProjectFiles> {
   const binds = mapOrRefuse(objects.Services, (spec) => listBinds(spec, context)).flat()
   if (binds.length === 0)
@@ -97,7 +97,7 @@ export async function withProjectFiles(
   const messages: string[] = []
   const warn = (line: string): void => void messages.push(line)
   const planned = await Promise.allSettled(
-    volumes.map((each) => planUpload(each, context, { isPreview, dataFrom, warn, client })),
+    volumes.map((each) => planUpload(each, context, { isPreview, isPlan, dataFrom, warn, client })),
   )
   const bySource = Map.groupBy(open, ({ source }) => source)
   const [decided, due] = runOrRefuse(

@@ -272,3 +272,14 @@ test('a rollback takes the last merge back, and says so if it cannot', async () 
   expect((await rollBack(1)).err).toContain('may be left in volume shop_dir.data')
   expect((await rollBack(3)).err).toContain('shop_web keep their present files')
 })
+
+test('a merge that breaks off is taken back', async () => {
+  await start()
+  // Nothing can be written beside this folder, because its name is that of the unfinished file.
+  mkdirSync(at(`conf/${SUMS_FILE}.new`))
+  swarm.write({ 'data/a.php': 'a2', 'data/conf/new.conf': 'c' })
+
+  const { code, err } = await run('deploy')
+
+  expect([code, labelOf('web'), ...read('a.php')], err).toEqual([1, undefined, 'a1'])
+})

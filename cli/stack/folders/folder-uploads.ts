@@ -2,7 +2,7 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
-import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
+import { isCode, messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
 import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
@@ -33,6 +33,7 @@ export type FolderUpload = Upload & { readonly name: string }
 
 export type Planning = Pick<CommandContext, 'client'> & {
   readonly isPreview: boolean
+  readonly isPlan: boolean
   /** The stack whose data the preview asks for. */
   readonly dataFrom?: string | undefined
   readonly warn: (line: string) => void
@@ -97,18 +98,20 @@ export async function planUpload(
     ...upload,
     name,
     areSettings,
-    opens: chooseOpening(listing, context),
+    opens: chooseOpening(volume, listing, context),
     hasSums: needsSums(listing),
   }
 }
 
 function chooseOpening(
+  { areSettings }: FolderVolume,
   listing: FolderListing,
   { project, repository }: StackContext,
 ): Upload['opens'] {
   // No container has written such files, so their owner says nothing about the service's user.
-  const isSeed =
-    repository !== undefined || (isOwnWork(listing, project.folder) && !hasDataFiles(listing))
+  const isOwn = isOwnWork(listing, project.folder) && !hasDataFiles(listing)
+  // Programs such as sshd refuse settings in a folder that everybody may write.
+  const isSeed = !areSettings && (repository !== undefined || isOwn)
   return OWN_OPENING === 'none' && isSeed ? 'public-folders' : OWN_OPENING
 }
 
@@ -117,7 +120,7 @@ async function planMerge(
   volume: FolderVolume,
   status: VolumeStatus,
   context: StackContext,
-  { warn, client }: Planning,
+  { warn, client, isPlan }: Planning,
 ): Promise<FolderMerge | undefined> {
   const { name, shown, source, binds } = volume
   const refuse = (text: string): SwarmError => binds[0]?.refuse(text) ?? refusal(text)
@@ -130,13 +133,13 @@ async function planMerge(
   const state = compareFolder(listing, status.Imported?.Fingerprint ?? '')
   const upload = {
     listing,
-    opens: chooseOpening(listing, context),
+    opens: chooseOpening(volume, listing, context),
     areSettings: volume.areSettings,
   }
   const place = { client, project: context.project.folder }
   const merge = await compareWithVolume(volume, upload, place).catch((error: unknown) => {
     // A host that is down must not stop the deployments of a folder that nobody has touched.
-    if (state === 'same') return skip(error)
+    if (state === 'same' || (isPlan && isCode(error, 'permission-denied'))) return skip(error)
     throw refuse(`cannot be compared with volume ${name}: ${messageOf(error)}`)
   })
   const { Changed = [], Held, Missing = 0, IsCurrent = true } = merge?.reply ?? {}
