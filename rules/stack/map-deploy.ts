@@ -17,7 +17,14 @@ import {
 import { extensionPath } from '../docker/extensions.ts'
 import { listGpus } from './map-gpus.ts'
 import { hasSchedule } from './map-schedule.ts'
-import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
+import {
+  nanoseconds,
+  note,
+  refuse,
+  type ServiceContext,
+  type Setting,
+  unlessEmpty,
+} from './mapping.ts'
 
 /**
  * Whether to treat the service as a job even though it is not declared as one. This is the case if
@@ -80,8 +87,8 @@ export function mapDeploy(deploy: Json, context: ServiceContext): readonly Setti
   }))
   return [
     [['Labels'], at(deploy, 'labels')],
-    [['UpdateConfig'], mapUpdate(at(deploy, 'update_config'))],
-    [['RollbackConfig'], mapUpdate(at(deploy, 'rollback_config'))],
+    [['UpdateConfig'], mapUpdate('update_config', context)],
+    [['RollbackConfig'], mapUpdate('rollback_config', context)],
     ...mapResources('Limits', at(deploy, 'resources', 'limits')),
     ...mapResources('Reservations', at(deploy, 'resources', 'reservations')),
     ...mapReserved(at(deploy, 'resources', 'reservations'), context),
@@ -93,8 +100,14 @@ export function mapDeploy(deploy: Json, context: ServiceContext): readonly Setti
   ]
 }
 
-function mapUpdate(config: Json): Json {
+function mapUpdate(key: 'update_config' | 'rollback_config', context: ServiceContext): Json {
+  const config = at(context.service, 'deploy', key)
   if (config === undefined) return undefined
+  // The managers refuse these settings for a job, but the file has not asked for one.
+  if (isImplicitJob(context)) {
+    note(context, `deploy.${key}`, 'has no effect: the service runs once, as a job')
+    return undefined
+  }
   return compact({
     // Set the default of 1 explicitly, as Docker's clients do. The API would treat a missing
     // parallelism as "all at once".

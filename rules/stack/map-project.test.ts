@@ -281,6 +281,26 @@ test('a service waits for others, and becomes a job if others wait for its compl
   expect(at(cache, 'Mode')).toEqual({ Replicated: {} })
 })
 
+test('a service that becomes a job loses its settings for updates, with a note', () => {
+  const deploy = '{ update_config: { order: start-first }, rollback_config: { monitor: 1s } }'
+  const { objects, notes } = map(
+    [
+      'services:',
+      `  migrate: { image: x, deploy: ${deploy} }`,
+      `  web: { image: x, deploy: ${deploy},`,
+      '    depends_on: { migrate: { condition: service_completed_successfully } } }',
+    ].join('\n'),
+  )
+  const withKey = (key: string): readonly string[] =>
+    objects.Services.filter((spec) => at(spec, key)).map((spec) => textAt(spec, 'Name'))
+
+  expect([withKey('UpdateConfig'), withKey('RollbackConfig')]).toEqual([['shop_web'], ['shop_web']])
+  expect(notes).toEqual([
+    expect.stringMatching(/migrate.*deploy\.update_config has no effect/),
+    expect.stringMatching(/migrate.*deploy\.rollback_config has no effect/),
+  ])
+})
+
 test('pre_start hooks become jobs for which the service waits', () => {
   const { objects } = map(
     [
