@@ -83,7 +83,7 @@ export function findNamedOrder(service: Service): 'start-first' | 'stop-first' |
 }
 
 /**
- * Two tasks of a slot may run at once unless they would share files, a port or a device.
+ * Two tasks of a slot may run at once unless they would share files, a port, an address or a device.
  * `succession/shared-volumes.ts` makes an exception for replicas that share their volumes anyway.
  */
 export function getDefaultOrder(
@@ -112,6 +112,7 @@ export function findExclusiveUse(spec: ServiceSpec | undefined): string | undefi
   if (container?.devices.length) return 'it uses a device'
   if (disconnect?.stopAfterMs) return 'its fence promises that it never runs twice'
   if (networks.some(({ target }) => target === 'host')) return 'it uses the network of its host'
+  if (networks.some(({ addresses }) => addresses.length > 0)) return 'it has a fixed address'
   const hasHostPort = spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
   return hasHostPort ? 'it publishes a port in host mode' : undefined
 }

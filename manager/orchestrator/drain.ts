@@ -28,6 +28,7 @@ import {
   mayRunBeside,
   mayWaitForRoom,
 } from './draining-tasks.ts'
+import { needsAddressOf } from './overlap.ts'
 import { type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
 import {
@@ -197,8 +198,9 @@ function migrateSlot(
 }
 
 /**
- * Returns whether the running task must stop before its replacement starts. There are two such
+ * Returns whether the running task must stop before its replacement starts. There are three such
  * cases:
+ * - The replacement needs the task's fixed address. This case does not apply to rebalancing.
  * - The replacement is ready to start, but the two tasks must not run at the same time.
  * - The replacement has found no node for `PLACE_WAIT_MS`, and the service allows no other node
  *   (see `mayWaitForRoom`). This case does not apply to rebalancing.
@@ -206,6 +208,7 @@ function migrateSlot(
 function mustStopFirst({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round
   if (isHeldBack(service, successor)) return false
+  if (needsAddressOf(task, successor)) return !isMoving(task)
   if (isUnplaced(successor))
     return (
       !isMoving(task) &&

@@ -1,12 +1,15 @@
 /**
  * Determines whether an old task must stop before its successor can start. The old task can be in
- * the way because of a published port, reserved resources, or the limit on replicas per node. The
- * result depends only on the store, so every leader decides in the same way.
+ * the way because of a published port, a fixed address, reserved resources, or the limit on replicas
+ * per node. The result depends only on the store, so every leader decides in the same way.
  *
  * If the successor fits only on the old task's node, and only once the old task is gone,
  * `handover.ts` assigns the successor to that node.
  */
+import { findAddress, formatAddress, withoutPrefixLength } from '../../lib/cidr.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import { awaitsAddresses } from '../../proto/task-state.ts'
+import { listAttachments } from '../model/networks.ts'
 import { isHolding } from '../model/reservations.ts'
 import { hasRoom, isEligible, listOthers } from '../model/room.ts'
 import { mayUseVolumes } from '../model/volumes/placement.ts'
@@ -23,6 +26,19 @@ export function shareHostNetwork(before: Task, after: Task): boolean {
 
 function isOnHostNetwork({ spec }: Task): boolean {
   return spec?.networks.some(({ target }) => target === 'host') === true
+}
+
+/**
+ * Returns whether the allocator has refused a new task, which asks for an address of the old one. Such
+ * a task gets no node before the old one has ended, so it cannot be prepared.
+ */
+export function needsAddressOf(before: Task, after: Task): boolean {
+  if (!awaitsAddresses(after) || !after.status?.error) return false
+  return listAttachments(after.spec).some(({ target, addresses }) => {
+    const held = before.networks.find(({ networkId }) => networkId === target)?.addresses ?? []
+    const wanted = addresses.flatMap((text) => findAddress(text) ?? []).map(formatAddress)
+    return held.some((address) => wanted.includes(withoutPrefixLength(address)))
+  })
 }
 
 /**

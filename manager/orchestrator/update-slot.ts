@@ -35,7 +35,7 @@ import type { View } from '../store/view.ts'
 import { hasLiveNode, isServing } from './disruption.ts'
 import { isLeaving, mayRunBeside } from './draining-tasks.ts'
 import { isLost } from './lost-tasks.ts'
-import { needsRoomOf } from './overlap.ts'
+import { needsAddressOf, needsRoomOf } from './overlap.ts'
 import type { Kind, SlotTasks, SlotWork } from './slot-work.ts'
 import {
   createTask,
@@ -150,6 +150,8 @@ function isStartFirst({ mayOverlap, isMakingRoom }: SlotTasks): boolean {
 /** Returns the state of a slot that has both a new task and outdated ones. */
 function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
   const isAway = isAnyDisconnected(tasks.old, view)
+  if (tasks.isOldUp && tasks.old.some((task) => needsAddressOf(task, keep)))
+    return isAway ? 'postponed' : 'prepared'
   if (tasks.isOldUp && isUnplaced(keep)) {
     if (tasks.isMakingRoom && !isAway) return 'prepared'
     return tasks.slot.number === 0 ? 'left' : 'waiting'
