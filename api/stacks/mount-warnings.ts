@@ -1,5 +1,5 @@
 /**
- * Warns about mounts that put data at risk: an image's `VOLUME` in a service with several tasks, and
+ * Warns about mounts that put data at risk: an anonymous volume in a service with several tasks, and
  * two tasks that write at once. `data-notes.ts` calls it.
  */
 
@@ -15,6 +15,7 @@ import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
 import { nameOf } from '../../proto/object-name.ts'
+import { isAnonymousData } from '../../rules/data/image-volumes.ts'
 
 /** `view` is the state after the request. */
 export function listMountWarnings(
@@ -36,17 +37,20 @@ function listUnkept(service: Service, paths: readonly string[]): readonly string
   if (keepsVolumes(service.spec)) return []
   const targets = new Set(mountsOf(service).map(({ target }) => clean(target)))
   const stack = findStackName(service)
-  return [...new Set(paths.map(clean))]
-    .filter((path) => !targets.has(path))
-    .map((path) => {
-      const own = nameOf(service).slice(stack === undefined ? 0 : stack.length + 1)
-      const name = `${own}-${posix.basename(path).replaceAll(/[^\w.-]/g, '-')}`
-      const remedy =
-        stack === undefined
-          ? `mount a volume there: type=volume,source=${name},target=${path}`
-          : `add "- ${name}:${path}" to its volumes, and "${name}:" to the volumes of the file`
-      return `${nameOf(service)} loses ${path}, a VOLUME of its image, whenever a task is replaced: ${remedy}`
-    })
+  const declared = [...new Set(paths.map(clean))].filter((path) => !targets.has(path))
+  // Docker Compose keeps these for each replica, so a stack's author may count on them.
+  const anonymous =
+    stack === undefined || isJob(service) ? [] : mountsOf(service).filter(isAnonymousData)
+  return [...declared, ...anonymous.map(({ target }) => clean(target))].map((path) => {
+    const what = declared.includes(path) ? 'a VOLUME of its image' : 'an anonymous volume'
+    const own = nameOf(service).slice(stack === undefined ? 0 : stack.length + 1)
+    const name = `${own}-${posix.basename(path).replaceAll(/[^\w.-]/g, '-')}`
+    const remedy =
+      stack === undefined
+        ? `mount a volume there: type=volume,source=${name},target=${path}`
+        : `add "- ${name}:${path}" to its volumes, and "${name}:" to the volumes of the file`
+    return `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: ${remedy}`
+  })
 }
 
 /** Replicas that share a mount write to it at once anyway, so the order adds no danger for them. */

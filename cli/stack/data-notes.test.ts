@@ -140,6 +140,20 @@ describe('the VOLUME of an image', () => {
     for (const err of await planAndDeploy(fileOf(db))) expect(err.includes(warning)).toBe(isWarned)
   })
 
+  test.each([
+    ['replicas: 1', false],
+    ['replicas: 2', true],
+    ['mode: global', true],
+    ['mode: replicated-job', false],
+  ])('is like an anonymous mount, which with %s gets a warning: %s', async (deploy, isWarned) => {
+    swarm = await StackSwarm.start()
+    const warning =
+      'warning: shop_db loses /files, an anonymous volume, whenever a task is replaced'
+
+    for (const err of await planAndDeploy(fileOf(`volumes: [/files], deploy: { ${deploy} }`)))
+      expect(err.includes(warning)).toBe(isWarned)
+  })
+
   test('is known from the node that has the image', async () => {
     swarm = await StackSwarm.start()
     const image = {
