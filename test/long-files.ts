@@ -11,6 +11,7 @@ const SECONDS = {
   charts: 130,
   'cloud-init': 50,
   colleague: 50,
+  'compose-comparison': 120,
   contexts: 20,
   database: 430,
   'database-guide': 230,
