@@ -47,6 +47,14 @@ test('a preview is refused until each variable has a value', async () => {
   expect(await swarm.deploy(file, '--expires', '3d')).toMatchObject({ code: 0 })
 })
 
+test('a preview leaves out an optional variable, which is listed only by its name', async () => {
+  const swarm = await start()
+  const file = 'services: { db: { image: "db:1", environment: [LEVEL] } }'
+
+  expect(await swarm.deploy(file, '--expires', '3d')).toMatchObject({ code: 0 })
+  expect(swarm.getService('db').spec?.task?.container?.env).toEqual(['LEVEL'])
+})
+
 test('a deployment without the flag warns, and the export has no mark', async () => {
   const swarm = await start()
   await swarm.deploy(FILE, '--expires', '3d')

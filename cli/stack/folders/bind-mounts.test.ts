@@ -138,7 +138,7 @@ test.each<readonly [string, Record<string, string>, string]>([
   ['./d.conf:/d', {}, './d.conf does not exist: create it'],
   ['.:/app', { 'app.db': 'x' }, 'holds data: mount a folder with the data alone'],
   ['./d:/s/d:ro, named:/s', { d: 'x'.repeat(1_000_001) }, 'its target is in another mount'],
-  ['~/.ssh:/d:ro', {}, 'is in your home folder'],
+  ['~/photos:/d:ro', {}, 'is in your home folder'],
 ])('%s is refused (case %#)', async (volume, files, message) => {
   swarm = await StackSwarm.start({ files })
   const { err } = await swarm.deploy(fileOf(volume))

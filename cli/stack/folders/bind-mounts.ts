@@ -29,6 +29,7 @@ import {
   type Bind,
   describeLostFiles,
   findDeployedSpec,
+  isHidden,
   isSpread,
   listBinds,
   listTargets,
@@ -48,7 +49,7 @@ import {
   toVolumeMount,
 } from './folder-volumes.ts'
 import { withMergeLabel } from './merge-label.ts'
-import { readSource, type Source } from './read-source.ts'
+import { isHollow, readSource, type Source } from './read-source.ts'
 import { type SentFile, toFolderMounts, toSentFiles } from './send-source.ts'
 
 type Swarm = {
@@ -186,7 +187,8 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   if (volume !== undefined) return { mounts: [toVolumeMount(volume, bind, stack), ...inner] }
   const covered = [...listTargets(bind.spec), ...inner.map((each) => textAt(each, 'Target'))]
   const hidden = new Set(covered.flatMap((each) => findSubpath(each, target) || []))
-  const found = bind.isInHome
+  const isWithheld = bind.isInHome && !(isHidden(path) && isHollow(source))
+  const found = isWithheld
     ? ({ reason: 'is in your home folder, whose files are not sent', kind: 'other' } as const)
     : readSource(source, { project: project.folder, hidden })
   const isWritten = sharers.some((each) => !each.isReadOnly)

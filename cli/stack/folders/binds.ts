@@ -77,6 +77,11 @@ export function locate(path: string, project: string): Pick<Bind, 'source' | 'sh
   return { source, shown: path.startsWith('..') ? source : `./${path}` }
 }
 
+/** Returns whether a `Bind.path` is a hidden one of the home. These hold keys, so they are never sent. */
+export function isHidden(path: string): boolean {
+  return path.startsWith('~/.')
+}
+
 /** Returns the paths at which the service has mounts, secrets and configs. */
 export function listTargets(spec: Json): readonly string[] {
   return [...listAt(spec, ...MOUNTS).map((each) => textAt(each, 'Target')), ...listFiles(spec)]

@@ -47,6 +47,14 @@ export function glanceAt(source: string): Promise<Glance> {
   )
 }
 
+/** Shows a source as empty, so that nothing in it is uploaded or merged. */
+export function glanceAtTop(source: string): Promise<Glance> {
+  return listFolder(source, 1).then(
+    (top) => (isFile(top) ? 'missing' : top),
+    () => 'missing',
+  )
+}
+
 export function isNamedLikeFile(source: string): boolean {
   return FILE_NAME.test(posix.basename(source))
 }

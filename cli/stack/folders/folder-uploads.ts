@@ -18,7 +18,7 @@ import {
   type Upload,
 } from '../../volume/upload.ts'
 import { awaitOperation } from '../../volume/wait.ts'
-import { describeLostFiles, isGlobal, MOUNTS } from './binds.ts'
+import { describeLostFiles, isGlobal, isHidden, MOUNTS } from './binds.ts'
 import { hasDatabase, hasDataFiles, isBare, isOwnWork, needsSums } from './data-source.ts'
 import {
   compareWithVolume,
@@ -28,6 +28,7 @@ import {
   hasSettings,
 } from './folder-merges.ts'
 import { type FolderVolume, mayCreate } from './folder-volumes.ts'
+import { isHollow } from './read-source.ts'
 
 export type FolderUpload = Upload & { readonly name: string }
 
@@ -56,6 +57,10 @@ export async function planUpload(
   if (status?.State === 'importing')
     throw first.refuse(
       `is being uploaded by another command: wait, or run 'tsswarm volume cancel ${name}'`,
+    )
+  if (isHidden(volume.path) && !isHollow(source))
+    planning.warn(
+      `warning: ${shown} has files, but the hidden folders of your home are not sent, and volume ${name} keeps its own: to replace all its data, run 'tsswarm volume import --replace ${name} ${shown}'`,
     )
   if (status !== undefined && !isUnfilled(status)) {
     say(`is kept in volume ${name}`)

@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { homedir } from 'node:os'
-import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
@@ -38,7 +38,10 @@ async function start(files: Files = {}, nodes = 3): Promise<void> {
 }
 
 function run(...args: readonly string[]): Promise<CliResult> {
-  return runCli(swarm.cli.host, args, { onSleep: () => reportJobs(swarm.cli.backend) })
+  return runCli(swarm.cli.host, args, {
+    env: { HOME: homedir() },
+    onSleep: () => reportJobs(swarm.cli.backend),
+  })
 }
 
 /** Deploys a service for each key, with these mounts. */
@@ -85,12 +88,7 @@ test.each<readonly [string, Files, string, number]>([
   ['./uploads:/x:ro', { 'uploads/a.png': 'x' }, 'tmpfs:/x:ro', 0],
   ['./d:/etc/nginx/conf.d', { 'd/a.conf.template': 'x' }, 'tmpfs:/etc/nginx/conf.d', 0],
   ['./d/:/x/', {}, 'shop_dir.d:/x', 0],
-  [
-    '~/no-such-photos:/x',
-    { '.env': `HOME=${homedir()}` },
-    `${nameOfVolume('shop', '~/no-such-photos')}:/x`,
-    0,
-  ],
+  ['~/no-such-photos:/x', {}, `${nameOfVolume('shop', '~/no-such-photos')}:/x`, 0],
   ['./dist:/usr/share/nginx/html', {}, 'tmpfs:/usr/share/nginx/html:ro', 0],
   ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
 ])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
@@ -121,6 +119,62 @@ test.each<readonly [string, string, string, boolean]>([
 
   expect([code, swarm.view().configs.size], err).toEqual([0, Number(isSent)])
   expect(mountsOf()).toEqual([expect.stringMatching(isSent ? /^tmpfs:/ : /^shop_dir\./)])
+})
+
+describe('a hidden folder of the home', () => {
+  const VOLUME = nameOfVolume('shop', '~/.app/state')
+
+  async function startInHome(files: Files, nodes?: number): Promise<void> {
+    await start(files, nodes)
+    vi.stubEnv('HOME', swarm.pathOf('home'))
+  }
+
+  test.each([1, 3])('without files becomes an empty volume on %d nodes', async (nodes) => {
+    await startInHome({}, nodes)
+    mkdirSync(swarm.pathOf('home/.app/state/cache'), { recursive: true })
+    const web = '~/.app/state:/s, ~/.app/state/ca:/ca:ro, ~/.app/new:/n, ~/.app/none:/none:ro'
+
+    expect(await deploy({ web })).toMatchObject({ code: 0 })
+    expect([mountsOf(), uploads]).toEqual([
+      [
+        `${VOLUME}:/s`,
+        `${VOLUME}/ca:/ca:ro`,
+        `${nameOfVolume('shop', '~/.app/new')}:/n`,
+        'tmpfs:/none:ro',
+      ],
+      [],
+    ])
+  })
+
+  test.each(['~/.app:/s', '~/.app:/s:ro', '~/.app/state/key:/key'])(
+    'with a file is refused in %s',
+    async (web) => {
+      await startInHome({ 'home/.app/state/key': 'x' })
+
+      expect((await deploy({ web })).err).toContain('is in your home folder')
+      expect([swarm.view().services.size, uploads]).toEqual([0, []])
+    },
+  )
+
+  test.each(['~/.app/state', '~/.app/state/inner'])(
+    'keeps its volume and sends nothing when %s gets a file',
+    async (source) => {
+      await startInHome({}, 1)
+      await deploy({ web: '~/.app/state:/s' })
+      swarm.write({ 'home/.app/state/inner/key': 'x' })
+      const steps: string[] = []
+      node.onRequest = (step) => void steps.push(step)
+
+      const { code, err } = await deploy({ web: `~/.app/state:/s, ${source}:/t` })
+
+      expect([code, steps, mountsOf()]).toEqual([
+        0,
+        [],
+        [`${VOLUME}:/s`, `${source.replace('~/.app/state', VOLUME)}:/t`],
+      ])
+      expect(err).toContain('warning: ~/.app/state has files')
+    },
+  )
 })
 
 test('no two paths get the same volume', async () => {

@@ -10,17 +10,18 @@ import { at, compact, type Json } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
 import type { StackContext } from '../../../rules/stack/mapping.ts'
-import { type Bind, listTargets, locate, wasSent } from './binds.ts'
+import { type Bind, isHidden, listTargets, locate, wasSent } from './binds.ts'
 import {
   type Glance,
   glanceAt,
+  glanceAtTop,
   isBare,
   isFile,
   isSentAnyway,
   looksLikeData,
   mayBeWritten,
 } from './data-source.ts'
-import { isWithin } from './read-source.ts'
+import { isHollow, isWithin } from './read-source.ts'
 
 /** A source that is a volume of its own, and all mounts of it or of its parts. */
 export type FolderVolume = Pick<Bind, 'source' | 'path' | 'shown'> & {
@@ -68,7 +69,8 @@ export async function listFolderVolumes(
   const found = new Map<string, FolderVolume>()
   const open = async (path: string): Promise<FolderVolume> => {
     const { source, shown } = locate(path, project.folder)
-    const [name, glance] = [nameOfVolume(stack, path), await glanceAt(source)]
+    const name = nameOfVolume(stack, path)
+    const glance = await (isHidden(path) ? glanceAtTop(source) : glanceAt(source))
     const status = situation.volumes.get(name)
     // The file may be missing in this checkout.
     const holdsFile = status?.Imported?.Fingerprint.startsWith('file') ?? isFile(glance)
@@ -109,6 +111,8 @@ export async function listFolderVolumes(
       volume = await open(former)
     else if (isData || (areSettings && !isSent)) volume = own
     if (volume === undefined) continue
+    // A new volume would lack the hidden files.
+    if (isHidden(path) && volume.status === undefined && !isHollow(own.source)) continue
     if (volume === own) volume = { ...own, areSettings }
     volume.binds.push(...sharers)
     found.set(volume.path, volume)
@@ -168,9 +172,9 @@ function newMount(
   })
 }
 
-/** A volume would freeze the project's code. The hidden folders of a home hold keys. */
+/** A volume would freeze the project's code, or take a whole home. */
 function mayBeVolume({ path, isInHome }: Bind): boolean {
-  return isInHome ? /^~\/[^.]/.test(path) : !/^(?:\.\.(?:\/\.\.)*)?$/.test(path)
+  return isInHome ? /^~\/./.test(path) : !/^(?:\.\.(?:\/\.\.)*)?$/.test(path)
 }
 
 /** Returns the paths of the folders that contain this one, the nearest first. */

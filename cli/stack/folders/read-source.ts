@@ -6,6 +6,7 @@ import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from 'n
 import { isAbsolute, join, relative, sep } from 'node:path'
 import { SECRET_BYTES_MAX } from '../../../lib/docker/limits.ts'
 import { messageOf } from '../../../lib/errors.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 import { permissionsOf } from '../../local-files.ts'
 
 /** Each entry is a mount of the container. */
@@ -90,6 +91,17 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
   } catch (error) {
     if (error instanceof Unsendable) return { reason: error.message, kind: error.kind }
     return { reason: `cannot be read (${messageOf(error)})`, kind: 'other' }
+  }
+}
+
+/** Returns whether the source is missing, or has nothing but folders. */
+export function isHollow(source: string): boolean {
+  try {
+    return readdirSync(source, { withFileTypes: true }).every(
+      (entry) => entry.isDirectory() && isHollow(join(source, entry.name)),
+    )
+  } catch (error) {
+    return systemCodeOf(error) === 'ENOENT'
   }
 }
 
