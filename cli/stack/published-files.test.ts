@@ -220,3 +220,15 @@ volumes: { rows: {} }`)
     expect(err).toContain('waits while')
   })
 })
+
+test.each([
+  ['{ ipv4_address: 10.9.0.9 }', true],
+  ['{}', false],
+])("a service on the host's network is told about an address in %s: %s", async (joined, isTold) => {
+  const { code, err } = await swarm.deploy(`services:
+  guard: { image: x, network_mode: host }
+  cache: { image: x, networks: { inner: ${joined} } }
+networks: { inner: { ipam: { config: [{ subnet: 10.9.0.0/24 }] } } }`)
+
+  expect([code, err.includes('guard: network_mode host cannot reach')]).toEqual([0, isTold])
+})

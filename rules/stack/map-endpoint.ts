@@ -31,6 +31,12 @@ import {
 import { listImpliedAliases } from './service-aliases.ts'
 
 export const mapNetworkMode: Rule = (value, context) => {
+  if (value === 'host' && hasFixedAddress(context))
+    note(
+      context,
+      'network_mode',
+      "host cannot reach another service's ipv4_address, unlike under Docker Compose: use a published port on 127.0.0.1",
+    )
   if (value === 'host' || value === NO_NETWORK) return [[NETWORKS, [{ Target: value }]]]
   // `network_mode: bridge` adds nothing to the spec. Even a task with no networks can make outbound
   // connections, like a container on Docker's bridge.
@@ -39,6 +45,12 @@ export const mapNetworkMode: Rule = (value, context) => {
   if (findLenderName(String(value)) !== undefined) return []
   const reason = `"${value}" is not supported: use host, none or service:NAME, or put the services on a network`
   throw refuse(context, ['network_mode'], reason)
+}
+
+function hasFixedAddress({ project }: ServiceContext): boolean {
+  return Object.values(objectAt(project.model, 'services'))
+    .flatMap((service) => Object.values(objectAt(service, 'networks')))
+    .some((details) => textAt(details, 'ipv4_address') !== '')
 }
 
 export const mapNetworks: Rule = (value, context) => {
