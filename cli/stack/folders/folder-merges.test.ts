@@ -1,5 +1,6 @@
 /** Tests that the user's changes reach a folder's volume, and that the service's changes stay. */
 
+import { once } from 'node:events'
 import {
   chmodSync,
   cpSync,
@@ -14,6 +15,8 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { request } from 'node:http'
+import { text } from 'node:stream/consumers'
 import { afterEach, expect, test, vi } from 'vitest'
 import { listUncovered } from '../../../api/timeline/uncovered.ts'
 import { MERGE_LABEL } from '../../../lib/docker/labels.ts'
@@ -282,4 +285,54 @@ test('a merge that breaks off is taken back', async () => {
   const { code, err } = await run('deploy')
 
   expect([code, labelOf('web'), ...read('a.php')], err).toEqual([1, undefined, 'a1'])
+})
+
+test("a token can neither compare nor change another stack's files", async () => {
+  await start()
+  const { out } = await swarm.cli.run(
+    'token',
+    'create',
+    'ci',
+    '--role',
+    'deploy',
+    '--stack',
+    'blog',
+  )
+  const steps: string[] = []
+  node.onRequest = (step) => steps.push(step)
+  const post = async (step: string): Promise<string> => {
+    const path = `/tsswarm/v1/volumes/${VOLUME}/merge?step=${step}&id=0`
+    const headers = { authorization: `Bearer ${out.trim()}`, 'content-type': 'application/x-tar' }
+    const socketPath = swarm.cli.host.replace('unix://', '')
+    const [reply] = await once(
+      request({ socketPath, path, method: 'POST', headers }).end('x'),
+      'response',
+    )
+    return `${reply.statusCode} ${await text(reply)}`
+  }
+
+  const codes = await Promise.all(['compare', 'write', 'undo'].map(post))
+
+  expect([...new Set(codes), steps]).toEqual([expect.stringMatching(/^403 .*may not use/), []])
+})
+
+test("a token merges into its own stack's volume", async () => {
+  await start()
+  const { out } = await swarm.cli.run(
+    'token',
+    'create',
+    'ci',
+    '--role',
+    'deploy',
+    '--stack',
+    'shop',
+  )
+  swarm.write({ 'data/a.php': 'a2' })
+  const flags = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+
+  const { code, err } = await runCli(swarm.cli.host, ['stack', 'deploy', ...flags, 'shop'], {
+    env: { TSSWARM_TOKEN: out },
+  })
+
+  expect([code, ...read('a.php')], err).toEqual([0, 'a2'])
 })
