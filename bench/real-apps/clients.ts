@@ -16,7 +16,7 @@ const TIMEOUT_MS = 30_000
 const PASSWORD = 'throwaway'
 
 export function newClients(host: string): readonly Client[] {
-  return [...newWordPress(host), newRabbitMq(host), newNats(host), newRedis(host)]
+  return [...newWordPress(host), newRabbitMq(host), newNats(host), newRedis(host), newNext(host)]
 }
 
 /** Lets Redis run on without its published port. */
@@ -123,6 +123,16 @@ function newRedis(host: string): Client {
     write: (id) => talk(host, 6_379, `SET ${id} 1\r\n`, /^\+OK/),
     openCheck: async () =>
       toSearch(await talk(host, 6_379, 'KEYS *\r\nPING\r\n', /^(\*.*)\+PONG/s)),
+  }
+}
+
+function newNext(host: string): Client {
+  const notes = `http://${host}:3000/notes`
+  return {
+    name: 'Next.js',
+    prepare: async () => undefined,
+    write: (body) => request(notes, { method: 'POST', body }),
+    openCheck: async () => toSearch(await request(notes, {})),
   }
 }
 

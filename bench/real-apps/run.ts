@@ -1,13 +1,15 @@
 /**
- * Cuts the power of the home of WordPress, MariaDB, RabbitMQ, NATS and Redis at random moments, while
- * clients record each acknowledged write. After each cut, these must hold:
+ * Cuts the power of the home of WordPress, MariaDB, RabbitMQ, NATS, Redis and a Next.js server at random
+ * moments, while clients record each acknowledged write. After each cut, these must hold:
  * - each program answers again
  * - it has each write that it acknowledged two seconds before the cut
  * - no file is empty that had content by then
  *
+ * An update comes before the cuts, and its rollback after them. Neither may lose a write.
  * At the end, a program closes its port, and `doctor` must report that. It needs root on Linux, and
  * the package `nats-server`. Options: `--cuts N`, and `--images FOLDER` with the archives `wordpress.tar`,
- * `mariadb.tar`, `rabbitmq.tar` and `redis.tar` of the images that `stack.ts` names.
+ * `mariadb.tar`, `rabbitmq.tar`, `redis.tar` and `next.tar` of the images that `stack.ts` names. The last
+ * one appends the body of `POST /notes` to a file in `/data`, and returns that file for `GET /notes`.
  */
 import { execFile } from 'node:child_process'
 import { randomBytes, randomInt } from 'node:crypto'
@@ -51,12 +53,14 @@ export async function run(args: readonly string[]): Promise<void> {
   try {
     const clients = await setUp(cluster, values.images)
     const kept: Write[] = []
+    await change(clients, 'an update', kept, () => deploy(cluster, 2))
     let witnesses = 0
     for (let cut = 1; cut <= Number(values.cuts); cut++)
       if (await suffer(cluster, clients, `cut ${cut}`, kept)) witnesses++
     print(`${witnesses} of ${values.cuts} cuts lost a file that was only in memory`, witnesses > 0)
-    const lost = await listLost(kept)
-    print(`at the end, ${lost.length} of ${kept.length} writes are lost`, lost.length === 0)
+    await change(clients, 'a rollback', kept, () =>
+      mustTsswarm(cluster.host(1), 'stack', 'rollback', STACK),
+    )
     await silenceRedis(cluster)
   } catch (error) {
     process.stdout.write((await tsswarm(cluster.host(1), ['doctor'])).stdout)
@@ -73,7 +77,7 @@ async function setUp(cluster: Cluster, images: string): Promise<readonly Client[
     mustTsswarm(manager, 'node', 'update', '--availability', availability, name)
   await loadImages(cluster, images)
   for (const name of ['h1', 'h3']) await setAvailability(name, 'pause')
-  await deploy(cluster)
+  await deploy(cluster, 1)
   for (const name of VOLUMES) await findHome(cluster, name)
   await setAvailability('h3', 'active')
   const clients = newClients(manager.address)
@@ -86,6 +90,20 @@ async function setUp(cluster: Cluster, images: string): Promise<readonly Client[
     )
   print('all programs run', true)
   return clients
+}
+
+/** Writes to each program before and after a step, and looks for all writes so far. */
+async function change(
+  clients: readonly Client[],
+  name: string,
+  kept: Write[],
+  step: () => Promise<unknown>,
+): Promise<void> {
+  kept.push(...(await untilAnswering(clients)))
+  await step()
+  kept.push(...(await untilAnswering(clients)))
+  const lost = await listLost(kept)
+  print(`after ${name}, ${lost.length} of ${kept.length} writes are lost`, lost.length === 0)
 }
 
 /** Adds the writes that must last to `kept`. Returns whether the cut has lost the page cache. */
@@ -197,13 +215,13 @@ async function keepWriting(client: Client, writes: Write[], signal: AbortSignal)
   }
 }
 
-async function untilAnswering(clients: readonly Client[]): Promise<void> {
+function untilAnswering(clients: readonly Client[]): Promise<readonly Write[]> {
   const attempt = (client: Client): Promise<Write | undefined> =>
     raceTimeout(
       write(client).catch(() => undefined),
       ATTEMPT_MS,
     )
-  await Promise.all(
+  return Promise.all(
     clients.map((client) => waitFor(`${client.name} to answer`, START_MS, () => attempt(client))),
   )
 }

@@ -38,7 +38,6 @@ const SERVICES = {
   },
   rabbitmq: {
     image: 'rabbitmq:3-management',
-    hostname: 'rabbitmq',
     ports: ['15672:15672'],
     volumes: ['rabbitmq:/var/lib/rabbitmq'],
   },
@@ -54,6 +53,7 @@ const SERVICES = {
     ports: ['6379:6379'],
     volumes: ['redis:/data'],
   },
+  next: { image: 'next-notes:1', ports: ['3000:3000'], volumes: ['next:/data'] },
 }
 /** After a power cut, the two hosts compare all blocks, so small volumes make a round shorter. */
 const VOLUME = { 'x-tsswarm': { mirrors: 1, size: '384m' } }
@@ -76,15 +76,16 @@ export async function loadImages(cluster: Cluster, folder: string): Promise<void
     )
 }
 
-export async function deploy(cluster: Cluster): Promise<void> {
+/** Another `version` gives each service a new task. */
+export async function deploy(cluster: Cluster, version: number): Promise<void> {
   const entries = Object.entries(SERVICES)
   const services = entries.map(([name, service]) => [
     name,
-    { ...service, restart: 'always', deploy: BRIEF_WATCH },
+    { ...service, restart: 'always', labels: { version: String(version) }, deploy: BRIEF_WATCH },
   ])
   const volumes = entries.map(([name]) => [name, VOLUME])
   const file = join(cluster.state.place.folder, 'compose.yaml')
   const compose = { services: Object.fromEntries(services), volumes: Object.fromEntries(volumes) }
   writeFileSync(file, JSON.stringify(compose))
-  await mustTsswarm(cluster.host(1), 'stack', 'deploy', '--detach', '-c', file, STACK)
+  await mustTsswarm(cluster.host(1), 'stack', 'deploy', '-c', file, STACK)
 }
