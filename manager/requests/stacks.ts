@@ -40,7 +40,7 @@ import { resume, withNextRun } from '../model/history/one-time.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { MANAGERS, occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
-import { findUnfinishedRun } from '../model/history/unfinished-run.ts'
+import { isGivenUp } from '../model/history/unfinished-run.ts'
 import { keepInheritedReach } from '../model/inherited-reach.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
@@ -681,7 +681,7 @@ function toDeployedSpec(
   const asked = askOf(known)
   if (known.sparedTask !== undefined) return resume(known, asked, complete)
   const isRetry =
-    findUnfinishedRun(known, [...view.tasks.by('service', known.id)]) !== undefined &&
+    isGivenUp(known, [...view.tasks.by('service', known.id)]) &&
     !replacesTasks(known, { ...known, spec: complete(known) })
   return isRetry ? withNextRun(asked) : asked
 }

@@ -4,6 +4,7 @@ import { defined } from '../../../lib/assert.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyStackRollback } from '../../../proto/gen/control.ts'
 import { emptyNetworkAttachment, emptyNetworkSpec } from '../../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../../proto/gen/types.ts'
 import { CheckpointSwarm } from '../../../test/checkpoint-swarm.ts'
 import type { Wanted } from '../../../test/volume-swarm.ts'
 import { newFacts } from '../../problems/facts.ts'
@@ -94,6 +95,34 @@ test('a first run that is cut short after its verification is reported, and runs
   expect(shop.ship('v1', 'complete').runs()).toEqual(['v1', 'v1'])
   expect(listRevisions(shop.view, 'shop')[0]?.verification?.state).toBe('passed')
 })
+
+test.each([
+  ['no restarts', { condition: 'none' }, 1],
+  ['no attempts left', { condition: 'on-failure', maxAttempts: 1 }, 2],
+] as const)(
+  'a server that is down with %s starts at the next deployment',
+  (_, restart, crashes) => {
+    const ports = [
+      { ...emptyPortConfig, publishMode: 'host', publishedPort: 81, targetPort: 80 },
+    ] as const
+    const shop = new Shop({ mounts: [], task: { restart }, spec: { endpoint: { ports } } }).ship(
+      'v1',
+    )
+    for (let count = 0; count < crashes; count++) {
+      shop.pass(5 * MINUTE_MS)
+      shop.exit(NAME, 'failed')
+    }
+    shop.pass(5 * MINUTE_MS)
+    expect(shop.running(NAME)).toEqual([])
+
+    shop.ship('v1').pass(MINUTE_MS)
+    const started = shop.running(NAME).map(({ id }) => id)
+    shop.ship('v1').pass(MINUTE_MS)
+
+    expect(started).toHaveLength(1)
+    expect(shop.running(NAME).map(({ id }) => id)).toEqual(started)
+  },
+)
 
 test.each([true, false])('a drain does not repeat a run (it ends in time: %s)', (ends) => {
   const shop = new Shop().ship('v1', 'complete').ship('v2')

@@ -15,7 +15,21 @@ import { isOneTime } from './one-time.ts'
 
 /** Returns the last task of such a run, once no task of the service is left to run. */
 export function findUnfinishedRun(service: Service, tasks: readonly Task[]): Task | undefined {
-  if (!isOneTime(service, []) || isWaiting(service) || !isOver(tasks)) return undefined
+  return isOneTime(service, []) ? findLastTry(service, tasks) : undefined
+}
+
+/**
+ * Returns whether a service is down for good, although its program has not ended with 0. It may be a
+ * server too. A deployment starts it again, as Docker Compose does.
+ */
+export function isGivenUp(service: Service, tasks: readonly Task[]): boolean {
+  const { condition, maxAttempts = 0 } = service.spec?.task?.restart ?? {}
+  const mayGiveUp = !isJob(service) && (condition === 'none' || maxAttempts > 0)
+  return mayGiveUp && findLastTry(service, tasks) !== undefined
+}
+
+function findLastTry(service: Service, tasks: readonly Task[]): Task | undefined {
+  if (isWaiting(service) || !isOver(tasks)) return undefined
   const kept = tasks.filter(({ desiredState }) => desiredState !== 'remove').sort(compareAge)
   return [...Map.groupBy(kept, slotKey).values()]
     .map((slot) => slot.filter((task) => isSameProgram(task, service)))
