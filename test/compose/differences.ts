@@ -61,10 +61,14 @@ export const EXCUSES: Readonly<Record<string, (difference: Difference) => boolea
     const hasData = service.mounts.some((mount) => !mount.isReadOnly && isKept(mount, all.story))
     return swarm === 'kept' || !hasData || 'scale' in service.keys
   },
-  names: ({ kind, subject, compose, swarm, all }) => {
+  names: ({ kind, subject, compose, swarm, all, step }) => {
     if (kind !== 'name') return false
     if (subject.startsWith(`${all.story.name}-`) || subject.includes('.test:'))
       return swarm === 'unknown'
+    // A virtual IP stays while its service is down.
+    const isDown = ({ name, port }: Service): boolean =>
+      subject.endsWith(`:${port}`) && all.compose[step]?.[`${name} running`] === '0'
+    if (compose === 'unknown' && swarm === 'no answer') return all.story.services.some(isDown)
     if (subject.startsWith('linked-') && compose === 'unknown') return true
     return compose === 'itself at its own address' && swarm === 'itself at another address'
   },
