@@ -48,11 +48,12 @@ export const EXCUSES: Readonly<Record<string, (difference: Difference) => boolea
     (step === 'change'
       ? !isChanged(service, all.story) && !mountsChange(service, all.story)
       : step === 'repeat' || step === 'revive'),
-  'files outside mounts': ({ mount, kind, compose, swarm, step, all, service }) => {
+  'files outside volumes': ({ mount, kind, compose, swarm, step, all, service }) => {
     // Docker's tmpfs gets the mode of its mount point, which only a used container has.
-    if (mount?.kind === 'tmpfs')
-      return kind === 'mode' && isAfter(step, 'change') && step !== 'return'
-    const isGone = mount?.kind === 'none' && compose !== undefined && swarm === undefined
+    if (mount?.kind === 'tmpfs' && kind === 'mode' && swarm !== undefined)
+      return isAfter(step, 'change') && step !== 'return'
+    const isOutside = mount?.kind === 'none' || mount?.kind === 'tmpfs'
+    const isGone = isOutside && compose !== undefined && swarm === undefined
     return isGone && hasStarted(all.swarm, service, 'write', step)
   },
   'host name': ({ kind, service, compose, swarm, all }) => {
@@ -62,6 +63,7 @@ export const EXCUSES: Readonly<Record<string, (difference: Difference) => boolea
     return swarm === 'kept' || !hasData || 'scale' in service.keys
   },
   names: ({ kind, subject, compose, swarm, all, step }) => {
+    if (kind === 'resolver') return swarm === `tsswarm.internal ${compose}`
     if (kind !== 'name') return false
     if (subject.startsWith(`${all.story.name}-`) || subject.includes('.test:'))
       return swarm === 'unknown'
