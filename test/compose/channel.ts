@@ -80,6 +80,11 @@ export class Channel {
     closeSync(openSync(join(this.folder, 'bell'), constants.O_RDWR | constants.O_NONBLOCK))
   }
 
+  /** Counts the connections that have failed since the last call of `take`. */
+  countRefusals(): number {
+    return this.#lines.filter(({ value }) => value.includes("can't connect")).length
+  }
+
   /** Returns what the probes have said since the last call. */
   take(): readonly Line[] {
     return this.#lines.splice(0).filter(({ name }) => name !== 'answer')

@@ -45,6 +45,7 @@ const STORIES_AT_ONCE = 10
 const SETTLE_MS = 180_000
 const ANSWER_MS = 2_000
 const POLL_MS = 1_000
+const LOOKS_MAX = 4
 
 export async function play(system: System, stories: readonly Story[]): Promise<readonly Answers[]> {
   const players = stories.map((story) => new Player(system, story))
@@ -93,7 +94,7 @@ class Player {
     try {
       await this.#act(step)
       await this.#settle()
-      await this.#orderAll('look', this.#running)
+      await this.#look()
       this.answers[step] = await this.#collect(step)
     } catch (error) {
       this.#hasFailed = true
@@ -146,6 +147,16 @@ class Player {
       await sleep(POLL_MS)
       return undefined
     })
+  }
+
+  /** A virtual IP learns of a task a moment after its start, so a refused probe looks again. */
+  async #look(): Promise<void> {
+    for (let count = 1; ; count++) {
+      const before = this.channel.countRefusals()
+      await this.#orderAll('look', this.#running)
+      if (this.channel.countRefusals() === before || count === LOOKS_MAX) return
+      await sleep(POLL_MS)
+    }
   }
 
   async #orderAll(verb: 'look' | 'write' | 'crash', running: readonly string[]): Promise<void> {
