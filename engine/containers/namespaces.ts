@@ -3,6 +3,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { RESOLV_CONF } from '../../lib/linux-paths.ts'
 import type { ContainerdClient } from '../containerd/client.ts'
 import { changeSpec, getRecord, specOf } from '../containerd/container-records.ts'
+import type { OciSpec } from '../containerd/spec/oci.ts'
 import { withoutNetworkDefaults } from '../containerd/spec/spec.ts'
 import type { Lifecycle } from './lifecycle.ts'
 
@@ -45,7 +46,7 @@ export async function joinNetwork(sources: Sources, id: string, otherId: string)
   const isOwn = (source: string, ownerId: string): boolean => source.includes(`/${ownerId}/`)
   await changeSpec(sources.client, id, (spec) => ({
     ...spec,
-    ...(spec.hostname && other.hostname && { hostname: other.hostname }),
+    ...(spec.hostname && other.hostname && renameHost(spec, other.hostname)),
     mounts: spec.mounts.map((mount) => {
       const shared = other.mounts.findLast(({ destination }) => destination === mount.destination)
       // A file that the user has mounted there stays.
@@ -55,4 +56,10 @@ export async function joinNetwork(sources: Sources, id: string, otherId: string)
         : mount
     }),
   }))
+}
+
+function renameHost(spec: OciSpec, hostname: string): Pick<OciSpec, 'hostname' | 'process'> {
+  const own = `HOSTNAME=${spec.hostname}`
+  const env = spec.process.env.map((each) => (each === own ? `HOSTNAME=${hostname}` : each))
+  return { hostname, process: { ...spec.process, env } }
 }

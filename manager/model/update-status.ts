@@ -9,6 +9,7 @@ import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/
 import type { ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import type { CodedMessage } from '../../rules/reasons/codes.ts'
+import { findLender } from '../../rules/stack/shared-network.ts'
 import { listWrittenMounts } from '../../rules/volume-mounts.ts'
 import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
@@ -112,6 +113,7 @@ export function findExclusiveUse(spec: ServiceSpec | undefined): string | undefi
   if (container?.devices.length) return 'it uses a device'
   if (disconnect?.stopAfterMs) return 'its fence promises that it never runs twice'
   if (networks.some(({ target }) => target === 'host')) return 'it uses the network of its host'
+  if (findLender(spec?.task) !== undefined) return 'it uses the network of another service'
   if (networks.some(({ addresses }) => addresses.length > 0)) return 'it has a fixed address'
   const hasHostPort = spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
   return hasHostPort ? 'it publishes a port in host mode' : undefined

@@ -164,14 +164,7 @@ function isRestartedAnyway({ all, step, service, kind, subject }: Difference): b
 }
 
 /** Under Compose, a service loses its network with its lender, and may start too early after a reboot. */
-function isOfSharedNetwork({ all, step, service, kind, subject, swarm }: Difference): boolean {
-  if (
-    kind === 'variable' &&
-    subject === 'HOSTNAME' &&
-    swarm !== undefined &&
-    findLender(service.keys)
-  )
-    return true
+function isOfSharedNetwork({ all, step, service, kind, subject }: Difference): boolean {
   return all.story.services.some((each) => {
     const lender = findLender(each.keys)
     const isNamed = kind === 'name' && subject.endsWith(`:${each.port}`)

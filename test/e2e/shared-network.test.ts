@@ -7,7 +7,7 @@ import { BRIEF_WATCH, type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 const SLOW = { timeout: 120_000, interval: 500 }
 const SERVICES = ['media_vpn', 'media_web', 'media_worker']
-const LOOK = 'readlink /proc/self/ns/net; hostname; cat /etc/resolv.conf'
+const LOOK = 'readlink /proc/self/ns/net; hostname; echo $HOSTNAME; cat /etc/resolv.conf'
 
 let cluster: Cluster
 let host: Host
@@ -20,7 +20,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.close())
 
-async function deploy(version: string): Promise<readonly [number, string]> {
+async function deploy(version: string, page = 'one'): Promise<readonly [number, string]> {
   const usual = { image: IMAGE, stop_grace_period: '0s', deploy: BRIEF_WATCH }
   const borrower = { ...usual, network_mode: 'service:vpn', restart: 'unless-stopped' }
   const vpn = {
@@ -30,12 +30,11 @@ async function deploy(version: string): Promise<readonly [number, string]> {
     environment: { VERSION: version },
     command: ['sh', '-c', 'sleep 2; echo nameserver 127.0.0.1 >/etc/resolv.conf; sleep 1d; exit 1'],
   }
+  const serve = `echo ${page} >/tmp/index.html; httpd -f -h /tmp; sleep 1d`
+  const web = { ...borrower, command: ['sh', '-c', serve] }
   const worker = { ...borrower, command: 'sleep 1d', volumes: ['data:/data'] }
   const file = join(cluster.state.place.folder, 'compose.yaml')
-  writeFileSync(
-    file,
-    JSON.stringify({ services: { vpn, web: borrower, worker }, volumes: { data: {} } }),
-  )
+  writeFileSync(file, JSON.stringify({ services: { vpn, web, worker }, volumes: { data: {} } }))
   const { exitCode, stdout, stderr } = await tsswarm(host, ['stack', 'deploy', '-c', file, 'media'])
   return [exitCode, stdout + stderr]
 }
@@ -79,6 +78,12 @@ test('the borrowers follow an update of the lender', async () => {
 
   expect(code, output).toBe(0)
   network = await untilTogether(network)
+})
+
+test('a new version of a borrower gets its port', async () => {
+  expect((await deploy('2', 'two'))[0]).toBe(0)
+
+  await expect.poll(() => inside('media_vpn', 'wget -qO- 127.0.0.1'), SLOW).toBe('two\n')
 })
 
 test('the borrowers follow a crash of the lender', async () => {
