@@ -3,42 +3,31 @@
  * `rules/data/folder-merge.ts` decides. Containers may change the volume meanwhile, so each path is
  * opened through `open-in-root.ts`.
  */
+
 import { type BigIntStats, constants, createReadStream } from 'node:fs'
-import {
-  type FileHandle,
-  lchown,
-  mkdir,
-  open,
-  readFile,
-  rename,
-  rm,
-  rmdir,
-  symlink,
-} from 'node:fs/promises'
+import { type FileHandle, lchown, mkdir, open, rename, rm, rmdir, symlink } from 'node:fs/promises'
 import { posix } from 'node:path'
-import { MIB } from '../../lib/amount.ts'
+import { setImmediate } from 'node:timers/promises'
 import { isCode, refusal } from '../../lib/errors.ts'
 import { type Pieces, sumContents, sumLink } from '../../lib/io/content-sum.ts'
 import { type TarEntry, type TarPart, writeTar } from '../../lib/io/tar.ts'
-import { parseJsonObject } from '../../lib/json/json.ts'
 import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import { parse } from '../../rules/api/schema.ts'
-import { type MergeEntry, MergeOffer, type MergeReply } from '../../rules/api/volume-merges.ts'
+import type { MergeEntry, MergeOffer, MergeReply } from '../../rules/api/volume-merges.ts'
 import {
   ABSENT,
   FOLDER,
   findOfferedSum,
+  formatOffer,
   formatSums,
   GONE,
   judgeFile,
   keyOfPath,
-  MERGE_ENTRIES_MAX,
-  parseSums,
   type Sent,
   SUMS_FILE,
   splitSum,
 } from '../../rules/data/folder-merge.ts'
+import { ENTRIES_PER_TURN, readSums } from './merge-lists.ts'
 import { entryOf, fdPathOf, type OpenedFile, openInRoot, toRefusal } from './open-in-root.ts'
 import { openFolder, setAttributes } from './unpack.ts'
 
@@ -53,7 +42,6 @@ export type Comparison = {
   readonly sums: ReadonlyMap<string, Sent>
 }
 
-const LIST_BYTES_MAX = 96 * MIB
 const UNFINISHED = `${SUMS_FILE}.new`
 const LIST: TarEntry = {
   name: SUMS_FILE,
@@ -66,33 +54,26 @@ const LIST: TarEntry = {
   target: '',
 }
 
-/** Reads the list at the start of an archive. */
-export async function readOffer(parts: AsyncIterator<TarPart>): Promise<MergeOffer> {
-  const { done, value } = await parts.next()
-  if (done || value.entry.name !== SUMS_FILE || value.entry.sizeBytes > LIST_BYTES_MAX)
-    throw refusal(`the archive must begin with ${SUMS_FILE}, of at most ${LIST_BYTES_MAX} bytes`)
-  const text = Buffer.concat(await Array.fromAsync(value.data))
-  const offer = parse(MergeOffer, parseJsonObject(text, SUMS_FILE))
-  if (offer.Entries.length <= MERGE_ENTRIES_MAX) return offer
-  throw refusal(`a merge has at most ${MERGE_ENTRIES_MAX} files`)
-}
-
 /** `isWhole` says that the offer lists all files of the folder. */
 export async function compareOffer(
   root: string,
   offer: MergeOffer,
   isWhole: boolean,
 ): Promise<Comparison> {
-  const known = await readSums(root)
+  const known = await findSums(root)
   const [sums, unseen] = [new Map(known), new Map(isWhole ? known : [])]
-  for (const { Path } of offer.Entries) unseen.delete(keyOfPath(Path))
+  for (const [at, { Path }] of offer.Entries.entries()) {
+    if (at % ENTRIES_PER_TURN === 0) await setImmediate()
+    unseen.delete(keyOfPath(Path))
+  }
   const deleted = [...unseen.values()].flatMap(({ path }): readonly MergeEntry[] =>
     path === undefined ? [] : [{ Path: path, Stamp: GONE, Sum: ABSENT }],
   )
   const writes = new Map<string, Write>()
   const [Unsummed, Conflicts, Held]: [string[], string[], string[]] = [[], [], []]
   let isCurrent = true
-  for (const entry of [...offer.Entries, ...deleted]) {
+  for (const [at, entry] of [...offer.Entries, ...deleted].entries()) {
+    if (at % ENTRIES_PER_TURN === 0) await setImmediate()
     const { Path: path, Stamp: stamp } = entry
     const key = keyOfPath(path)
     const sent = entry.Replaces ? { sum: entry.Replaces, stamp: '' } : known?.get(key)
@@ -135,7 +116,7 @@ export function packUndo(root: string, { writes }: Comparison): AsyncIterable<Ui
     return { ...entry, Sum: sent && isAsSent ? sent.sum : found.sum, Replaces, Stamp: 'undone' }
   })
   const AreSettings = [...writes.values()].some(({ sent }) => sent?.path !== undefined)
-  const list = Buffer.from(JSON.stringify({ Entries, AreSettings }))
+  const list = Buffer.from(formatOffer({ Entries, AreSettings }))
   return writeTar(async (writer) => {
     await writer.add({ ...LIST, sizeBytes: list.length }, [list])
     for (const [name, { found }] of writes) {
@@ -157,18 +138,18 @@ export async function applyMerge(
   { writes, sums }: Comparison,
   parts: AsyncIterable<TarPart>,
 ): Promise<void> {
-  const open = new Map(writes)
+  const due = new Map(writes)
   for await (const { entry, data } of parts) {
     const path = namesOf(entry.name).join('/')
-    const write = open.get(path)
+    const write = due.get(path)
     if (write === undefined || write.entry.Sum === ABSENT) continue
-    open.delete(path)
+    due.delete(path)
     await place(root, write, entry, data).catch((error: unknown) => {
       throw toRefusal(error, path)
     })
   }
   // A folder comes before its contents, and must go after them.
-  for (const [path, { entry, found }] of [...open].reverse()) {
+  for (const [path, { entry, found }] of [...due].reverse()) {
     if (entry.Sum !== ABSENT) throw refusal(`the archive lacks ${path}`, 'aborted')
     await remove(root, path, found)
   }
@@ -176,11 +157,10 @@ export async function applyMerge(
   await replaceFile(top, SUMS_FILE, LIST, [Buffer.from(formatSums(sums))])
 }
 
-async function readSums(root: string): Promise<Map<string, Sent> | undefined> {
+async function findSums(root: string): Promise<Map<string, Sent> | undefined> {
   await using file = (await find(root, SUMS_FILE))?.handle
-  const stats = await file?.stat()
-  if (file === undefined || !stats?.isFile() || stats.size > LIST_BYTES_MAX) return undefined
-  return parseSums(await readFile(fdPathOf(file), 'utf8'))
+  if (file === undefined || !(await file.stat()).isFile()) return undefined
+  return await readSums(createReadStream(fdPathOf(file)))
 }
 
 function find(root: string, path: string): Promise<OpenedFile | undefined> {

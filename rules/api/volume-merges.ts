@@ -2,12 +2,12 @@
 
 import { INNER_PATH } from '../../lib/linux-paths.ts'
 import type { Operations } from './operation.ts'
-import { about, choice, count, flag, type Infer, list, matching, object, texts } from './schema.ts'
+import { about, choice, count, flag, type Infer, matching, object, some, texts } from './schema.ts'
 
 const word = matching(/^[\w.:-]{1,80}$/, 'must be one short word')
 
 export type MergeEntry = Infer<typeof MergeEntry>
-const MergeEntry = object(
+export const MergeEntry = object(
   {
     Path: matching(INNER_PATH, 'must be a path in the volume'),
     Stamp: about(word, 'changes whenever the file may have changed'),
@@ -20,15 +20,15 @@ const MergeEntry = object(
   },
 )
 
-export type MergeOffer = Infer<typeof MergeOffer>
-export const MergeOffer = object(
-  { Entries: list(MergeEntry) },
-  {
-    Upload: about(choice('same', 'other'), "whether these are the files of the volume's upload"),
-    AreSettings: about(flag, 'delete these files when a later list lacks them'),
-    Overwrites: about(flag, 'replace the files that have changed on both sides'),
-  },
-)
+export type MergeOptions = Infer<typeof MergeOptions>
+export const MergeOptions = some({
+  Upload: about(choice('same', 'other'), "whether these are the files of the volume's upload"),
+  AreSettings: about(flag, 'delete these files when a later list lacks them'),
+  Overwrites: about(flag, 'replace the files that have changed on both sides'),
+})
+
+/** An offer travels as lines of JSON: first its options, and then each entry. */
+export type MergeOffer = MergeOptions & { readonly Entries: readonly MergeEntry[] }
 
 export type MergeReply = Infer<typeof MergeReply>
 export const MergeReply = object({
@@ -45,7 +45,7 @@ export const VOLUME_MERGES = {
     id: 'mergeIntoVolume',
     permission: 'data:update',
     summary:
-      'Compares a folder with its volume, or writes the changed files. The body is a tar archive: a list of the files in JSON, and then the changed ones. An undo needs no body.',
+      'Compares a folder with its volume, or writes the changed files. The body is a tar archive: a list of the files in lines of JSON, and then the changed ones. An undo needs no body.',
     query: object({
       step: choice('compare', 'write', 'undo'),
       id: about(matching(/^[0-9a-f]{1,64}$/, 'must be hexadecimal'), 'names the write to undo'),

@@ -10,6 +10,7 @@ import { parseJson, textsAt } from '../../lib/json/json.ts'
 import { INNER_PATH } from '../../lib/linux-paths.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { nameOfSpec } from '../../proto/object-name.ts'
+import type { MergeOffer } from '../api/volume-merges.ts'
 
 export const SUMS_FILE = '.tsswarm-upload'
 export const MERGE_ENTRIES_MAX = 200_000
@@ -39,15 +40,15 @@ export function formatSums(sums: ReadonlyMap<string, Sent>): string {
   return lines.map((line) => `${JSON.stringify(line)}\n`).join('')
 }
 
-/** A service can change the file, so a damaged one counts as missing. */
-export function parseSums(text: string): Map<string, Sent> | undefined {
-  const sums = new Map<string, Sent>()
-  for (const line of text.split('\n').filter(Boolean)) {
-    const [key, sum, stamp, path] = textsAt(parseJson(line))
-    if (!key || !sum || !stamp || (path && !INNER_PATH.test(path))) return undefined
-    sums.set(key, { sum, stamp, path: path || undefined })
-  }
-  return sums.size > 0 ? sums : undefined
+/** Returns undefined if the line is damaged. */
+export function parseSum(line: string): readonly [key: string, sent: Sent] | undefined {
+  const [key, sum, stamp, path] = textsAt(parseJson(line))
+  if (!key || !sum || !stamp || (path && !INNER_PATH.test(path))) return undefined
+  return [key, { sum, stamp, path: path || undefined }]
+}
+
+export function formatOffer({ Entries, ...options }: MergeOffer): string {
+  return [options, ...Entries].map((line) => `${JSON.stringify(line)}\n`).join('')
 }
 
 /** A file's sum ends with its permissions. A service may change those without changing the file. */

@@ -13,7 +13,7 @@ import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { Input } from '../../../rules/api/operations.ts'
 import type { MergeOffer, MergeReply } from '../../../rules/api/volume-merges.ts'
 import { formatLosses } from '../../../rules/data/accepted-losses.ts'
-import { MERGE_ENTRIES_MAX } from '../../../rules/data/folder-merge.ts'
+import { formatOffer, MERGE_ENTRIES_MAX } from '../../../rules/data/folder-merge.ts'
 import { type Client, toRequest } from '../../client.ts'
 import { escapeLine } from '../../text/control-characters.ts'
 import { addOwnFile, isMerged, stampOf, withSums } from '../../volume/file-sums.ts'
@@ -182,7 +182,7 @@ async function send(
   addMore?: (writer: TarWriter) => Promise<void>,
 ): Promise<MergeReply> {
   const archive = writeTar(async (writer) => {
-    await addOwnFile(writer, JSON.stringify(offer))
+    await addOwnFile(writer, formatOffer(offer))
     await addMore?.(writer)
   })
   const { path, ...call } = toRequest('POST /volumes/:name/merge', { name, step, id })

@@ -3,15 +3,16 @@
  * first, so an upload that breaks changes nothing. The replaced files are kept until the next merge.
  */
 import { createReadStream } from 'node:fs'
-import { rm, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { rm, stat, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { readTar } from '../../../lib/io/tar.ts'
 import type { MergeIntoVolume } from '../../../proto/gen/container-streams.ts'
 import type { MergeReply } from '../../../rules/api/volume-merges.ts'
-import { applyMerge, compareOffer, packUndo, readOffer } from '../../files/merge.ts'
-import { type Commands, listEntries, syncFileSystem, watchRoom } from '../commands.ts'
+import { applyMerge, compareOffer, packUndo } from '../../files/merge.ts'
+import { readOffer } from '../../files/merge-lists.ts'
+import { type Commands, listEntries, requireRoom, syncFileSystem, watchRoom } from '../commands.ts'
 import { findRecord, refuseSealed } from '../volume-record.ts'
 import type { LiveCopies } from './live-copies.ts'
 import { exists } from './pools.ts'
@@ -60,6 +61,8 @@ export class Merges {
       if (entry.startsWith(PREFIX)) await rm(join(place.folder, entry))
     try {
       await store(place, stored, archive)
+      const [{ dev, size }, data] = await Promise.all([stat(stored), stat(place.data)])
+      if (dev === data.dev) await requireRoom(place.folder, size, basename(place.folder))
       return await this.#apply(place, stored, undo)
     } finally {
       await rm(stored, { force: true })
