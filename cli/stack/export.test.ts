@@ -15,6 +15,7 @@ const NOTES = `note: web: security_opt.label has no effect: containers run witho
 note: volume shop_data is separate on each node, because shop_web has 3 replicas
 note: volume shop_nfs has no home, because its driver options say where its data is
 note: volume old is separate on each node, because shop_web has 3 replicas
+warning: shop_web loses /anonymous, an anonymous volume, whenever a task is replaced: add "- web-anonymous:/anonymous" to its volumes, and "web-anonymous:" to the volumes of the file
 `
 
 const FILE = fileURLToPath(new URL('./testdata/many-keys.yaml', import.meta.url))
