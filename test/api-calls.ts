@@ -576,6 +576,13 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     hasImport: true,
     also: { 400: { query: 'other=1' }, 404: { query: 'operation=none' } },
   },
+  'POST /tsswarm/v1/volumes/{name}/merge': {
+    id: 'shop_files',
+    query: 'step=compare&id=0',
+    body: Buffer.from('x'),
+    hasVolumes: true,
+    also: { 400: { query: 'step=other&id=0' }, 409: { query: 'step=write&id=0' } },
+  },
   'POST /tsswarm/v1/backup/create': WITH_PASSWORD,
   'POST /tsswarm/v1/backup/verify': { ...WITH_PASSWORD, body: Buffer.from('x') },
   'POST /tsswarm/v1/backup/restore': { ...WITH_PASSWORD, body: Buffer.from('x'), node: 'outside' },

@@ -321,7 +321,12 @@ export class TestContainers {
         volumeSharing: {
           look: (wanted) => Readable.from([Buffer.from(`${JSON.stringify(wanted)}\n`)]),
           upload: (_wanted, archive) => finished(Readable.from(archive).resume()),
-          merge: () => Promise.reject(new Error('these containers have no volumes')),
+          merge: async ({ step }, archive) => {
+            await finished(Readable.from(archive).resume())
+            if (step === 'write') throw new SwarmError('already-exists', 'a file has changed')
+            const paths = { Unsummed: [], Changed: [], Conflicts: [], Held: [] }
+            return { ...paths, Missing: 0, IsCurrent: true }
+          },
         },
         listBackups: async () => [
           { id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7, marks: undefined },

@@ -150,7 +150,7 @@ export async function applyMerge(
   }
   // A folder comes before its contents, and must go after them.
   for (const [path, { entry, found }] of [...due].reverse()) {
-    if (entry.Sum !== ABSENT) throw refusal(`the archive lacks ${path}`, 'aborted')
+    if (entry.Sum !== ABSENT) throw refusal(`the archive lacks ${path}`)
     await remove(root, path, found)
   }
   await using top = await openFolder(root, ['/'])
@@ -194,7 +194,7 @@ async function openUnchanged(
   const isSame = (['ino', 'size', 'mtimeNs'] as const).every((key) => now?.[key] === before?.[key])
   if (isSame || (now?.isDirectory() && before?.isDirectory())) return file
   await file?.close()
-  throw refusal(`a service has just changed ${path}: run the command again`, 'aborted')
+  throw refusal(`a service has just changed ${path}: run the command again`, 'already-exists')
 }
 
 async function place(root: string, write: Write, given: TarEntry, data: Pieces): Promise<void> {

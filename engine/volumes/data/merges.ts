@@ -75,7 +75,10 @@ export class Merges {
     const comparison = await compareOffer(place.data, await readOffer(parts), undo !== undefined)
     const [late] = [...comparison.reply.Conflicts, ...comparison.reply.Unsummed]
     if (undo !== undefined && late !== undefined)
-      throw refusal(`${late} has changed since the comparison: run the command again`, 'aborted')
+      throw refusal(
+        `${late} has changed since the comparison: run the command again`,
+        'already-exists',
+      )
     if (undo !== undefined) await store(place, undo, packUndo(place.data, comparison))
     await applyMerge(place.data, comparison, parts)
     await syncFileSystem(this.#options.host, `${place.data}/`)
