@@ -118,7 +118,7 @@ export type Operation = {
   readonly contents?: Contents
   /** The volumes that must be in place before a container is prepared or started. */
   readonly homes?: readonly VolumeHome[]
-  /** The task whose network a starting container uses. */
+  /** A starting container joins the network of this task. */
   readonly lenderId?: string
 }
 

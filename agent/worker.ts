@@ -139,7 +139,7 @@ type Entry = {
   reported: TaskStatus | undefined
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
-  /** The task whose network this one has joined. */
+  /** The container has joined the network of the task with this ID. */
   lenderId?: string | undefined
   /** The wait before the task counts as running, once it has begun. */
   settling?: Settling

@@ -5,18 +5,18 @@
 import { isObject, type Json, type JsonObject, listAt, textAt } from '../../lib/json/json.ts'
 import type { SeededRandom } from '../../lib/random.ts'
 
-/** What the value of a key can depend on. */
+/** The generator reads these facts about a service when it chooses the value of a key. */
 export type Draft = {
   readonly random: SeededRandom
   readonly seed: number
   readonly name: string
   readonly index: number
-  /** The port on which the probe listens. */
+  /** The probe listens on this port. */
   readonly port: number
-  /** The services that come before this one in the file. */
+  /** These services come before this one in the file. */
   readonly earlier: readonly { readonly name: string; readonly keys: JsonObject }[]
   readonly hasJob: boolean
-  /** The keys that the service has so far. */
+  /** The service has these keys so far. */
   readonly keys: JsonObject
 }
 

@@ -127,6 +127,7 @@ describe('a hidden folder of the home', () => {
   async function startInHome(files: Files, nodes?: number): Promise<void> {
     await start(files, nodes)
     vi.stubEnv('HOME', swarm.pathOf('home'))
+    onTestFinished(() => void vi.unstubAllEnvs())
   }
 
   test.each([1, 3])('without files becomes an empty volume on %d nodes', async (nodes) => {

@@ -20,7 +20,7 @@ export type BrakeOptions = {
 
 const WAIT_MS_MIN = 20
 const WAIT_MS_MAX = 500
-/** A program can write about this much into the page cache. */
+/** A program can write about this much into the page cache in a millisecond. */
 const BYTES_PER_MS_MAX = 4 * MIB
 
 export async function runBrake(options: BrakeOptions, signal: AbortSignal): Promise<void> {
